@@ -33,6 +33,7 @@ pub mod jobs;
 pub mod keep;
 pub mod log_drains;
 pub mod logs;
+pub mod losses;
 pub mod moves;
 pub mod network;
 pub mod nodes;
@@ -108,6 +109,8 @@ pub const STALE: &str = "pm-stale";
 pub const VISITOR: &str = "pm-visitor";
 /// Header of the response to a report: `true` while the node is being drained.
 pub const DRAINING: &str = "pm-draining";
+/// Header of the response to a report: `true` while the node's router lacks instances that another router reaches.
+pub const CUT_OFF: &str = "pm-cut-off";
 /// Header of requests and responses: the sender's [`ProtocolVersion`](crate::protocol::ProtocolVersion). Scripts do not
 /// send it.
 pub const PROTOCOL_HEADER: &str = "pm-release";

@@ -488,9 +488,22 @@ pub struct HeartReport {
     /// The node's observations of each air-gapped application.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub air_gaps: BTreeMap<ApplicationId, AirGapReport>,
+    /// The resource that the whole machine lacks, or has lacked in the last half minute.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub shortage: Option<Shortage>,
     /// The heart's protocol version.
     #[serde(rename = "release", default)]
     pub protocol: ProtocolVersion,
+}
+
+/// The resource that an overloaded machine lacks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Shortage {
+    /// Processes spend most of their time waiting for a processor.
+    Processor,
+    /// The kernel kills processes, or keeps dropping pages that they need again at once.
+    Memory,
 }
 
 /// The kill of an instance that was still running at the end of its grace period.

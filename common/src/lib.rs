@@ -34,6 +34,7 @@ pub mod isolation;
 pub mod job;
 pub mod join_token;
 pub mod launch;
+pub mod links;
 pub mod locks;
 pub mod log_drain;
 pub mod log_lines;

@@ -106,6 +106,9 @@ pub enum SupervisorRequest {
         role: Option<ServerRole>,
         /// True if the previous primary has stopped, so its lease need not expire first.
         predecessor_has_stopped: bool,
+        /// True if the server must not begin a copy of the primary's data, because it is not its turn.
+        #[serde(default)]
+        must_delay_copy: bool,
     },
     /// A primary asks its standby not to take over for the length of a lease. The response is a `bool`.
     Renew {
@@ -124,6 +127,11 @@ pub enum SupervisorRequest {
     },
 }
 
+impl SupervisorRequest {
+    /// The request that only asks for the [`ServerStatus`].
+    pub const STATUS: Self = Self::Instruct { role: None, predecessor_has_stopped: false, must_delay_copy: false };
+}
+
 /// The condition of a server.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServerStatus {
@@ -139,6 +147,19 @@ pub struct ServerStatus {
     pub has_granted_lease: bool,
     /// Why the server cannot do its work, such as a full disk.
     pub trouble: Option<String>,
+    /// The progress of the copy that a standby needs, if it needs one.
+    #[serde(default)]
+    pub copy: Option<CopyStage>,
+}
+
+/// The progress of a standby's copy of the primary's data.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum CopyStage {
+    /// The standby waits for its turn.
+    Wanted,
+    /// The data is being copied.
+    Running,
 }
 
 /// The progress of a server in its role.

@@ -3,6 +3,7 @@
 
 mod instance_logs;
 mod pages;
+mod probes;
 mod software;
 mod tools;
 mod wake;
@@ -52,6 +53,7 @@ pub(crate) fn routes(executor: &Executor, token_hashes: Vec<String>) -> (Router,
         .layer(DefaultBodyLimit::disable())
         .with_state(Arc::new(runs))
         .merge(instance_logs::routes(executor.directories.clone()))
+        .merge(probes::routes(&executor.directories))
         .merge(software::routes())
         .merge(tools::routes(executor.clone()))
         .merge(pages::routes(executor.clone()))

@@ -55,7 +55,7 @@ pub use firewall::removal::{has_enabled_forwarding, remove_firewall_rules};
 pub use instances::server_copies::Room;
 pub use machine::clock::Moment;
 pub use machine::directories::run_directories;
-pub use machine::disk_usage::{disk_fill, disk_parts};
+pub use machine::disk_usage::{byte_fill, disk_fill, disk_parts};
 pub use machine::listening::is_local;
 pub use process::ending::has_unlogged_end;
 pub use start::{Error, Running, run, start};

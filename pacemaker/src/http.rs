@@ -39,6 +39,7 @@ mod keep;
 mod listen;
 mod log_drains;
 mod log_search;
+mod losses;
 mod moves;
 mod network;
 mod nodes;

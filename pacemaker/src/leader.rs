@@ -14,6 +14,7 @@
 //! The loop changes the state only by proposing commands, and does not trust its own plan: an action that has become
 //! stale is rejected when it is applied.
 
+mod link_checks;
 mod probe;
 mod reach_checks;
 mod reports;
@@ -31,13 +32,16 @@ use pacemaker_core::command::{Act, Command, Outcome};
 use pacemaker_core::node_reports::NodeReports;
 use pacemaker_raft::peer::{PeerResponse, Request};
 use pacemaker_raft::{Proposer, Replica, Status};
+use pacemaker_views::cluster::conditions::NodeConditions;
 use pacemaker_views::cluster::outdated;
 use pacemaker_views::plan::Planner;
 use pacemaker_views::plan_builder::reachability;
+use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use crate::leader::link_checks::LinkChecker;
 use crate::leader::probe::Prober;
 use crate::leader::reach_checks::ReachChecker;
 use crate::leader::reports::LatestReports;
@@ -77,6 +81,18 @@ pub(crate) struct Leader {
     inbox: mpsc::Sender<Message>,
     /// When each node last reported to this pacemaker as a follower. The leader asks for this if most nodes are silent.
     received: Arc<ReceivedReports>,
+    conditions: SharedConditions,
+}
+
+/// The conditions of nodes, which the loop replaces every second. They are empty on a follower.
+type SharedConditions = Arc<Mutex<Arc<NodeConditions>>>;
+
+/// The leader's response to a report.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ReportReceipt {
+    Received,
+    /// The node's router should tell load balancers to leave it out.
+    RouterCutOff,
 }
 
 /// Why a report was not received, or the reports could not be read.
@@ -103,7 +119,7 @@ enum Message {
 
 impl Leader {
     /// Delivers a node's report to the leader.
-    pub(crate) async fn report(&self, report: Report) -> Result<(), ReportError> {
+    pub(crate) async fn report(&self, report: Report) -> Result<ReportReceipt, ReportError> {
         if self.proposer.status().is_leader {
             return self.report_locally(report).await;
         }
@@ -111,19 +127,26 @@ impl Leader {
         self.received.record(report.node);
         let request = Request::Report(Box::new(report));
         match self.call_leader(&request, REPORT_TIMEOUT).await? {
-            PeerResponse::Done => Ok(()),
+            PeerResponse::Done => Ok(ReportReceipt::Received),
+            PeerResponse::RouterCutOff => Ok(ReportReceipt::RouterCutOff),
             _ => Err(ReportError::NoLeader),
         }
     }
 
     /// Delivers a node's report to this pacemaker's own loop. Fails unless a majority answers this leader.
-    pub(crate) async fn report_locally(&self, report: Report) -> Result<(), ReportError> {
+    pub(crate) async fn report_locally(&self, report: Report) -> Result<ReportReceipt, ReportError> {
         if !self.proposer.has_quorum() {
             return Err(ReportError::NoLeader);
         }
 
-        let message = Message::Report(Box::new(report));
-        self.inbox.send(message).await.map_err(|_| ReportError::Gone)
+        let is_cut_off = self.conditions().cut_off_routers.contains(&report.node);
+        self.inbox.send(Message::Report(Box::new(report))).await.map_err(|_| ReportError::Gone)?;
+        Ok(if is_cut_off { ReportReceipt::RouterCutOff } else { ReportReceipt::Received })
+    }
+
+    /// The conditions of nodes, as this pacemaker's own loop last found them.
+    pub(crate) fn conditions(&self) -> Arc<NodeConditions> {
+        Arc::clone(&self.conditions.lock())
     }
 
     /// The time since each node last sent a report to this follower.
@@ -202,6 +225,8 @@ pub(crate) struct LeaderLoop {
     has_proposal_failed: bool,
     prober: Prober,
     reach_checker: ReachChecker,
+    link_checker: LinkChecker,
+    conditions: SharedConditions,
     witnesses: Witnesses,
 }
 
@@ -214,8 +239,11 @@ impl LeaderLoop {
         nodes: &Connections,
     ) -> (Leader, Self) {
         let (sender, inbox) = mpsc::channel(INBOX_LENGTH);
-        let leader = Leader { proposer: proposer.clone(), inbox: sender, received: Arc::default() };
+        let leader =
+            Leader { proposer: proposer.clone(), inbox: sender, received: Arc::default(), conditions: Arc::default() };
         let leader_loop = Self {
+            conditions: Arc::clone(&leader.conditions),
+            link_checker: LinkChecker::new(nodes.clone()),
             witnesses: Witnesses::new(proposer.clone()),
             proposer: proposer.clone(),
             replica: Arc::clone(replica),
@@ -247,12 +275,7 @@ impl LeaderLoop {
         loop {
             let status = self.proposer.status();
             let pause_until = (self.idle_passes >= IDLE_MAX).then_some(last_pass + IDLE_DELAY);
-            let state_changed = async {
-                if let Some(until) = pause_until {
-                    tokio::time::sleep_until(until).await;
-                }
-                changes.changed().await
-            };
+            let state_changed = after_pause(pause_until, changes.changed());
             // `select!` needs a time even without a deadline, although that branch is then disabled.
             let wake_at = planner_deadline.unwrap_or_else(|| Instant::now() + TICK_INTERVAL);
 
@@ -281,9 +304,10 @@ impl LeaderLoop {
                     false
                 }
                 _ = reach_timer.tick(), if self.leadership.is_some() => {
-                    self.reach_checker.request_checks(&self.replica, &self.latest.reports);
+                    self.request_checks();
                     false
                 }
+                () = self.link_checker.next_response() => false,
                 _ = outdated_timer.tick() => {
                     self.count_outdated();
                     false
@@ -318,6 +342,17 @@ impl LeaderLoop {
         if are_many_silent {
             self.witnesses.query();
         }
+    }
+
+    /// Publishes the conditions of nodes, and asks routers and hearts what they reach now.
+    fn request_checks(&mut self) {
+        let now = self.replica.now();
+        self.latest.reports.links = self.link_checker.links();
+        let conditions = self.replica.read(|state| NodeConditions::of(state, &self.latest.reports, now));
+        *self.conditions.lock() = Arc::new(conditions);
+
+        self.reach_checker.request_checks(&self.replica, &self.latest.reports);
+        self.link_checker.request_checks(&self.replica);
     }
 
     /// Records signs of life other than reports, each with its age.
@@ -372,6 +407,8 @@ impl LeaderLoop {
         self.leadership = None;
         self.prober.stop();
         self.reach_checker.stop();
+        self.link_checker.stop();
+        *self.conditions.lock() = Arc::default();
         // The term of the planner begins only after the adoption, so that every node then has a full TTL to report.
         if !status.is_leader || self.replica.awaits_adoption() {
             return;
@@ -384,6 +421,7 @@ impl LeaderLoop {
                 self.latest.begin_term(self.replica.now());
                 self.planner = Planner::default();
                 self.leadership = Some(status);
+                self.request_checks();
             }
             Err(error) => tracing::debug!(%error, "not leading yet"),
         }
@@ -482,4 +520,12 @@ impl LeaderLoop {
             set_age("router", *node, report.at);
         }
     }
+}
+
+/// Waits for an event, but first until the end of a pause, if there is one.
+async fn after_pause<T>(until: Option<Instant>, event: impl Future<Output = T>) -> T {
+    if let Some(until) = until {
+        tokio::time::sleep_until(until).await;
+    }
+    event.await
 }

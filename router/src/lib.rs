@@ -37,6 +37,7 @@ mod api;
 mod buffer;
 mod config;
 mod connections;
+mod cut_off;
 mod http;
 mod keep_awake;
 mod random;

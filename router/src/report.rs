@@ -14,12 +14,14 @@ use common::network::Network;
 use common::protocol::ProtocolVersion;
 use common::public_url::RouterPorts;
 use pacemaker_client::Client;
+use tokio::sync::watch;
 use tokio::time::{timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
 
-use crate::random;
 use crate::table::Tables;
 use crate::upstream::backend::Backend;
+use crate::worker::Shared;
+use crate::{cut_off, random};
 
 /// The timeout for sending a report, after which a newer report is sent. It lets the client try each of five pacemakers
 /// for a second. With a shorter timeout, the client would always start with the same pacemakers, and never reach the
@@ -33,8 +35,22 @@ pub(crate) struct RouterIdentity {
     pub(crate) trusted_clients: Vec<Network>,
 }
 
-/// Sends reports until `shutdown`.
-pub(crate) async fn run(tables: Arc<Tables>, client: Client, identity: RouterIdentity, shutdown: CancellationToken) {
+/// Sends reports until `shutdown`, and follows the leader's responses.
+pub(crate) async fn run(shared: Arc<Shared>, client: Client, identity: RouterIdentity, shutdown: CancellationToken) {
+    let (verdicts, received_verdicts) = watch::channel(false);
+    let reporter = Reporter { tables: Arc::clone(&shared.tables), client, identity, verdicts };
+    tokio::join!(send_reports(reporter, &shutdown), cut_off::run(shared, received_verdicts, shutdown.clone()));
+}
+
+struct Reporter {
+    tables: Arc<Tables>,
+    client: Client,
+    identity: RouterIdentity,
+    /// Whether the leader finds this router cut off, by each of its responses.
+    verdicts: watch::Sender<bool>,
+}
+
+async fn send_reports(Reporter { tables, client, identity, verdicts }: Reporter, shutdown: &CancellationToken) {
     let incarnation = random::seed();
     let mut sequence = 0;
     let mut is_delivered = true;
@@ -56,7 +72,10 @@ pub(crate) async fn run(tables: Arc<Tables>, client: Client, identity: RouterIde
         let was_delivered = is_delivered;
         is_delivered = matches!(result, Ok(Ok(_)));
         match result {
-            Ok(Ok(response)) => tables.drain(response.is_draining),
+            Ok(Ok(response)) => {
+                tables.drain(response.is_draining);
+                verdicts.send_replace(response.is_cut_off);
+            }
             Ok(Err(error)) if was_delivered => {
                 tracing::warn!(
                     error = &error as &dyn std::error::Error,

@@ -234,7 +234,7 @@ fn follow_cluster(
         tokio::spawn(table::follow(tables(), client(), files.table, shutdown.clone())),
         tokio::spawn(certificates.run(client(), shutdown.clone())),
         tokio::spawn(crate::keep_awake::run(tables(), shutdown.clone())),
-        tokio::spawn(report::run(tables(), client(), identity, shutdown.clone())),
+        tokio::spawn(report::run(Arc::clone(shared), client(), identity, shutdown.clone())),
     ]
 }
 

@@ -73,6 +73,8 @@ pub(crate) struct Tables {
     is_removed: AtomicBool,
     /// True while an administrator is draining this node.
     is_draining: AtomicBool,
+    /// True while other routers would serve visitors better: see `cut_off`.
+    is_cut_off: AtomicBool,
     tcp_listeners: Mutex<BTreeMap<u16, Option<TcpListener>>>,
 }
 
@@ -98,6 +100,7 @@ impl Tables {
             contact_ms: AtomicU64::new(0),
             is_removed: AtomicBool::new(false),
             is_draining: AtomicBool::new(false),
+            is_cut_off: AtomicBool::new(false),
             tcp_listeners: Mutex::default(),
         }
     }
@@ -186,6 +189,19 @@ impl Tables {
     /// True while the router still answers requests, but load balancers should stop sending requests to it.
     pub(crate) fn is_draining(&self) -> bool {
         self.is_draining.load(Ordering::Relaxed)
+    }
+
+    /// Records whether this router is cut off from the instances.
+    pub(crate) fn set_cut_off(&self, is_cut_off: bool) {
+        match (self.is_cut_off.swap(is_cut_off, Ordering::Relaxed), is_cut_off) {
+            (false, true) => tracing::warn!("this router is cut off from instances: its health check now fails"),
+            (true, false) => tracing::info!("this router is no longer cut off: its health check passes again"),
+            (false, false) | (true, true) => {}
+        }
+    }
+
+    pub(crate) fn is_cut_off(&self) -> bool {
+        self.is_cut_off.load(Ordering::Relaxed)
     }
 
     fn wake_workers(&self) {

@@ -136,10 +136,10 @@ impl Worker {
     }
 
     /// True while load balancers should send requests here: the router knows the cluster's routes, and is not
-    /// stopping, draining or removed.
+    /// stopping, draining, removed or cut off.
     pub(crate) fn is_ready(&self) -> bool {
         let is_leaving = self.is_removed() || self.shared.tables.is_draining();
-        self.has_routes() && !is_leaving && !self.shared.stop.is_cancelled()
+        self.has_routes() && !is_leaving && !self.shared.tables.is_cut_off() && !self.shared.stop.is_cancelled()
     }
 
     /// True once the router has a table, or knows that the cluster has none.

@@ -37,6 +37,7 @@ SERVICES = [
         "PUT ~/services/{service}/standby/takeover", '{"automatic": false}', refusal="PostgreSQL has no such choice"
     ),
     request("POST ~/services/{service}/takeover", refusal="there is no standby"),
+    request("POST ~/losses/accept", '{"until": 0}'),
     request("POST ~/services/{service}/upgrade", "{}"),
     request("DELETE ~/services/{service}/upgrade"),
 ]

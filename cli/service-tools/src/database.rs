@@ -102,7 +102,11 @@ impl Database {
             | ClientTask::Receive
             | ClientTask::SendRound
             | ClientTask::ReceiveRound
-            | ClientTask::TakeOver => false,
+            | ClientTask::TakeOver
+            | ClientTask::Fingerprint
+            | ClientTask::Compare
+            | ClientTask::ListLost
+            | ClientTask::RestoreLost => false,
         }
     }
 
@@ -134,7 +138,11 @@ impl Database {
             | ClientTask::Receive
             | ClientTask::SendRound
             | ClientTask::ReceiveRound
-            | ClientTask::TakeOver => Err(failed("the service is not a directory")),
+            | ClientTask::TakeOver
+            | ClientTask::Fingerprint
+            | ClientTask::Compare
+            | ClientTask::ListLost
+            | ClientTask::RestoreLost => Err(failed("the service is not a directory")),
             ClientTask::Export => export::export(self),
             ClientTask::Backup => export::back_up(self),
             ClientTask::Import | ClientTask::ImportAfterBackup => import::import(self),

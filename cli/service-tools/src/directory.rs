@@ -10,6 +10,7 @@ mod archive;
 mod browse;
 mod export;
 mod kept;
+mod lost;
 mod merge;
 mod moment;
 mod part;
@@ -17,12 +18,16 @@ pub(crate) mod prune;
 pub(crate) mod schemas;
 mod sqlite;
 pub(crate) mod transfer;
+pub(crate) mod unchanged;
 
 use std::fs;
 use std::io::{self, Write as _};
 use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 use std::process::Command;
+
+use common::time::Timestamp;
+use walkdir::WalkDir;
 
 pub(crate) use self::export::FileFault;
 use self::kept::KeptFiles;
@@ -56,8 +61,12 @@ pub(super) fn run(task: ClientTask, path: &Path, selector: &DataSelector) -> Res
         }),
         (ClientTask::Swap, Some(kept), Some(number)) => {
             let files = open(path)?;
+            unchanged::complete(&files.replaced_path(kept), files.live()).map_err(replace_error)?;
             files.swap(kept, number).map_err(replace_error)?;
             print_size(&files, number)
+        }
+        (ClientTask::ListLost | ClientTask::RestoreLost, Some(copy), _) => {
+            lost::run(task, &open(path)?, copy, Timestamp(selector.since.unwrap_or_default()))
         }
         (ClientTask::Discard, Some(kept), _) => {
             open(path)?.discard(kept).map_err(|error| failed(format!("could not delete the old files: {error}")))
@@ -86,17 +95,9 @@ fn unpack(directory: &Path) -> Result<(), ToolError> {
 
 /// The number of files and links below a directory.
 fn count_files(directory: &Path) -> io::Result<u64> {
-    let mut pending = vec![directory.to_owned()];
     let mut count = 0;
-    while let Some(directory) = pending.pop() {
-        for entry in fs::read_dir(directory)? {
-            let entry = entry?;
-            if entry.file_type()?.is_dir() {
-                pending.push(entry.path());
-            } else {
-                count += 1;
-            }
-        }
+    for entry in WalkDir::new(directory) {
+        count += u64::from(!entry?.file_type().is_dir());
     }
     Ok(count)
 }

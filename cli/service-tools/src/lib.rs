@@ -75,6 +75,14 @@ pub enum ClientTask {
     ReceiveRound,
     /// Replace all directories with a standby's copy.
     TakeOver,
+    /// Print a fingerprint of each file in all directories, for `compare` on a former primary.
+    Fingerprint,
+    /// Note the files that `send --keep` can leave out by the fingerprints on standard input, and print the last write.
+    Compare,
+    /// Print the files that only a copy has.
+    ListLost,
+    /// Like `list-lost`, and add the files from the lost interval to the live directory.
+    RestoreLost,
     /// List the folder of a directory that standard input names.
     List,
     /// Write the file of a directory that standard input names.
@@ -116,6 +124,9 @@ pub(crate) struct DataSelector {
     /// The numbers of kept data that goes along with the live data.
     #[arg(long, value_name = "NUMBER")]
     also: Vec<u64>,
+    /// The beginning of the lost interval, in milliseconds since 1970.
+    #[arg(long, value_name = "TIME")]
+    since: Option<u64>,
     /// Export only this table.
     #[arg(long = "table", value_name = "NAME")]
     tables: Vec<String>,
@@ -146,6 +157,12 @@ pub fn run(arguments: &ClientArguments) -> Result<(), ToolError> {
     let task = *task;
     if task.is_on_all_directories() {
         return directory::transfer::run(task, &directories()?, selector);
+    }
+    if task == ClientTask::Fingerprint {
+        return directory::unchanged::print_fingerprints(&directories()?);
+    }
+    if task == ClientTask::Compare {
+        return directory::unchanged::compare(&directories()?);
     }
     if task == ClientTask::Inspect {
         let depth = if selector.schema { SchemaDepth::Columns } else { SchemaDepth::Rows };

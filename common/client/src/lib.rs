@@ -57,7 +57,8 @@ pub struct Client {
 }
 
 impl Client {
-    /// Calls `report` with each message of the cluster about a return point, or about files that are kept first.
+    /// Calls `report` with each message of the cluster about a return point, about files that are kept first, or about
+    /// the age of its answer.
     #[must_use]
     pub fn reporting_notices(mut self, report: fn(&str)) -> Self {
         self.transport.report_notice = Some(report);

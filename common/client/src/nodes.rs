@@ -1,8 +1,8 @@
 //! Nodes: the requests that nodes send themselves, and administrators' requests about nodes.
 
 use common::api::{
-    CertificateAnswer, CertificateRequest, ClusterStatus, ClusterView, CreateJoinToken, DRAINING, JoinTokenCreated,
-    NoQuery, NodeView, WatchQuery, cluster, nodes,
+    CUT_OFF, CertificateAnswer, CertificateRequest, ClusterStatus, ClusterView, CreateJoinToken, DRAINING,
+    JoinTokenCreated, NoQuery, NodeView, WatchQuery, cluster, nodes,
 };
 use common::assignment::{Assignment, Report};
 use common::id::{Generation, NodeId};
@@ -16,6 +16,8 @@ use crate::{Client, Error};
 pub struct Acknowledgement {
     /// True if the node is being drained.
     pub is_draining: bool,
+    /// True if the node's router cannot reach instances that another router reaches.
+    pub is_cut_off: bool,
 }
 
 impl Client {
@@ -118,6 +120,7 @@ impl Client {
     /// See [`Error`].
     pub async fn report(&self, report: &Report) -> Result<Acknowledgement, Error> {
         let answer = self.transport.report(&nodes::REPORT, report).await?;
-        Ok(Acknowledgement { is_draining: answer.headers().contains_key(DRAINING) })
+        let headers = answer.headers();
+        Ok(Acknowledgement { is_draining: headers.contains_key(DRAINING), is_cut_off: headers.contains_key(CUT_OFF) })
     }
 }

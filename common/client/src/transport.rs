@@ -2,18 +2,21 @@
 //!
 //! Every request can safely be repeated: it only reads, or it has an `Idempotency-Key`, an offset, a sequence number
 //! or the node's own key. So if a pacemaker is unreachable, drops the connection or is busy (503), the next one is
-//! tried. The exception is a stream of input, which can be sent only once.
+//! tried. So it is if a pacemaker is cut off from the leader, and may have an old state. The exception is a stream of input, which can be sent only once.
 
 mod http;
 mod protocol;
 mod route;
+mod stale;
 mod uploads;
 
 use std::time::Duration;
 
 use common::api::cluster::READY;
 use common::api::protection::RETURN_POINT;
-use common::api::{ANSWER_SECONDS, Endpoint, IDEMPOTENCY_KEY, PROTOCOL_HEADER, Problem, ProblemCode, WATCH_SECONDS};
+use common::api::{
+    ANSWER_SECONDS, Endpoint, IDEMPOTENCY_KEY, PROTOCOL_HEADER, Problem, ProblemCode, STALE, WATCH_SECONDS,
+};
 use common::application::written::NOTICE_HEADER;
 use common::protocol::ProtocolVersion;
 use host::Backoff;
@@ -30,12 +33,15 @@ use crate::transport::http::Http;
 pub(crate) use crate::transport::http::{anonymous_pool, build, node_settings, plain_pool};
 pub(crate) use crate::transport::protocol::ProtocolCheck;
 use crate::transport::route::{Candidate, Route};
+use crate::transport::stale::StaleAnswers;
 pub(crate) use crate::transport::uploads::{Trust, upload, upload_address};
 
 /// The timeout of an answer if the request can go to another pacemaker, or if its caller repeats it.
 pub(crate) const ANSWER_TIMEOUT: Duration = Duration::from_secs(15);
 /// The timeout at the last pacemaker. It exceeds the pacemaker's own limit, so the pacemaker's explanation arrives.
 const LAST_ANSWER_TIMEOUT: Duration = Duration::from_secs(ANSWER_SECONDS + 5);
+/// The timeout at other pacemakers once one has given a stale answer. They may be down, and a person is waiting.
+const FRESHER_TIMEOUT: Duration = Duration::from_secs(4);
 /// How long a watch may take in total.
 pub(crate) const WATCH_TIMEOUT: Duration = Duration::from_secs(WATCH_SECONDS + 10);
 /// How long a report may take if there are other pacemakers: three reports fit into a node's TTL (3 s), so that a
@@ -63,6 +69,7 @@ pub(crate) struct Transport {
     pub(crate) report_notice: Option<fn(&str)>,
     /// Set if pacemakers that are too old are refused.
     pub(crate) protocol_check: Option<ProtocolCheck>,
+    stale_answers: StaleAnswers,
 }
 
 /// Completes a request. It is a trait object, so that the retries are compiled once, and not for each endpoint.
@@ -97,7 +104,15 @@ impl Transport {
             None => Http::plain(endpoints)?,
         };
         let trust = authority.map_or(Trust::System, |authority| Trust::Authority(authority.into()));
-        Ok(Self { http, trust, route, authorization: Some(authorization), report_notice: None, protocol_check: None })
+        Ok(Self {
+            http,
+            trust,
+            route,
+            authorization: Some(authorization),
+            report_notice: None,
+            protocol_check: None,
+            stale_answers: StaleAnswers::default(),
+        })
     }
 
     /// Authenticates with a node's certificate.
@@ -109,6 +124,7 @@ impl Transport {
             authorization: None,
             report_notice: None,
             protocol_check: None,
+            stale_answers: StaleAnswers::default(),
         })
     }
 
@@ -121,6 +137,7 @@ impl Transport {
             authorization: None,
             report_notice: None,
             protocol_check: Some(ProtocolCheck::default()),
+            stale_answers: StaleAnswers::default(),
         })
     }
 
@@ -204,11 +221,14 @@ impl Transport {
         let mut busy = None;
         let mut out_of_space = None;
         let mut unauthorized = None;
+        let mut stale = None;
         let mut last_error = None;
+        let seeks_fresh_answer = policy == RetryPolicy::UntilSettled && !self.stale_answers.has_settled();
 
         let mut candidates = self.route.candidates().into_iter().peekable();
         while let Some(candidate) = candidates.next() {
             let timeout = if candidates.peek().is_some() { ANSWER_TIMEOUT } else { LAST_ANSWER_TIMEOUT };
+            let timeout = if stale.is_some() { FRESHER_TIMEOUT } else { timeout };
             let build = |request: RequestBuilder| match policy {
                 RetryPolicy::OneRound => build(request),
                 RetryPolicy::UntilSettled => build(request.timeout(timeout)),
@@ -227,6 +247,9 @@ impl Transport {
                 Ok(response) if response.status() == StatusCode::UNAUTHORIZED => {
                     unauthorized = Some(response);
                 }
+                Ok(response) if seeks_fresh_answer && response.headers().contains_key(STALE) => {
+                    stale.get_or_insert((candidate, response));
+                }
                 Ok(response) => {
                     self.route.prefer(&candidate);
                     self.report_notices(&response);
@@ -236,6 +259,12 @@ impl Transport {
                 Err(_) if matches!(last_error, Some(Error::Refused { .. })) => {}
                 Err(error) => last_error = Some(error),
             }
+        }
+
+        if let Some((candidate, response)) = stale {
+            self.route.prefer(&candidate);
+            self.stale_answers.settle(&response, self.report_notice);
+            return Ok(response);
         }
 
         match (unauthorized.or(out_of_space).or(busy), last_error) {

@@ -21,7 +21,7 @@ mod tcp;
 mod terminal;
 
 pub use backoff::Backoff;
-pub use disk::{SHARED_DISKS_VARIABLE, free_bytes, is_full, used_bytes};
+pub use disk::{DiskSpace, SHARED_DISKS_VARIABLE, byte_space, disk_space, free_bytes, is_full, is_machine_shared};
 pub use error::error_chain;
 pub use file::{create_private, create_private_directory, set_owner, sync_directory, write_in_place, write_private};
 pub use interval::{INTERVALS_VARIABLE, Interval};

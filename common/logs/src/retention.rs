@@ -24,8 +24,7 @@ const RESERVE_MAX_BYTES: u64 = 2 << 30;
 
 /// The bytes that all logs on the disk of this directory may take.
 pub fn disk_share(directory: &Path) -> u64 {
-    let sizes = host::used_bytes(directory).zip(host::free_bytes(directory));
-    sizes.map_or(u64::MAX, |(used, free)| (used + free) / DISK_PARTS)
+    host::byte_space(directory).map_or(u64::MAX, |disk| (disk.used + disk.free) / DISK_PARTS)
 }
 
 /// True if logs should not grow on the disk of this directory, because the rest is needed for more important data.

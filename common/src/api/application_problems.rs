@@ -91,6 +91,8 @@ pub enum ProblemKind {
     Overloaded,
     /// The application is down, slow or failing requests, and no other problem explains that.
     Unexplained,
+    /// A takeover has lost writes, or an archive has a gap, and nobody has accepted that yet.
+    LostData,
     /// The last deployment, promotion or rollback has failed.
     FailedDeployment,
     /// The cluster has gone back from the newest release.

@@ -64,6 +64,9 @@ pub struct RiskRequest {
 pub struct ClusterBackupRequest {
     /// The passphrase that restoring this backup and later ones needs. Required the first time.
     pub passphrase: Option<Secret>,
+    /// True to refuse a passphrase that differs from the present one, instead of replacing that.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub keeps_passphrase: bool,
     /// The time between two backups from now on. If omitted, the schedule stays as it is.
     pub every: Option<Span>,
     /// True to back up all services first, as scheduled backups do.

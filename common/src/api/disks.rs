@@ -73,6 +73,9 @@ pub struct DiskCheck {
     pub is_slow: bool,
     /// The usage of the disk.
     pub fill: DiskFill,
+    /// True if that is the usage of its inodes, of which fewer are left than of its bytes.
+    #[serde(default)]
+    pub is_by_inodes: bool,
 }
 
 /// The content of a node's data directory.

@@ -8,7 +8,7 @@ use super::conditions::Condition;
 use super::data_copies::DataCopy;
 use super::runs::RunningCommand;
 use super::services::BackupView;
-use super::{Access, ClockAnswer, ClockRequest, DRAINING, Endpoint, Json, NoQuery, Watch, WatchQuery};
+use super::{Access, CUT_OFF, ClockAnswer, ClockRequest, DRAINING, Endpoint, Json, NoQuery, Watch, WatchQuery};
 use crate::assignment::{Assignment, Isolation, Load, Report};
 use crate::id::{ApplicationId, ApplicationName, NodeId, ServiceName, WorkspaceStub};
 use crate::node::{Node, NodeDescription, Role};
@@ -77,7 +77,7 @@ pub const ASSIGNMENT: Endpoint<NodeId, WatchQuery, (), Watch<Assignment>> =
 pub const REPORT: Endpoint<(), NoQuery, Json<Report>, ()> =
     Endpoint::post("/v1/reports", "report", "Report what a node is running")
         .access(Access::Node)
-        .response_headers(&[DRAINING]);
+        .response_headers(&[DRAINING, CUT_OFF]);
 
 /// Join the cluster as a node. The secret of the join token is the only credential.
 pub const JOIN: Endpoint<(), NoQuery, Json<JoinRequest>, Json<JoinAnswer>> =

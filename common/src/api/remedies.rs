@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::id::{InstanceId, InstanceTypeName, JobId, NodeId, RunId, ServiceName, VersionNumber};
 use crate::text::shell_word;
+use crate::time::Timestamp;
 
 /// A step that shows more about a problem, or ends it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -57,6 +58,10 @@ pub enum RemedyAction {
         service: ServiceName,
         process: i32,
     },
+    ShowLosses,
+    AcceptLosses {
+        until: Timestamp,
+    },
     /// A step that a newer pacemaker has sent.
     #[serde(other)]
     Other,
@@ -94,6 +99,10 @@ impl Remedy {
                 format!("pm service end-session {application} {service} {process}"),
                 "ends that session, and rolls back its transaction",
             ),
+            RemedyAction::ShowLosses => (format!("pm service losses {application}"), "shows what can be brought back"),
+            RemedyAction::AcceptLosses { .. } => {
+                (format!("pm service losses {application} --accept"), "removes this from the status")
+            }
             RemedyAction::Other => (format!("pm why {application}"), "explains its state"),
         };
 

@@ -69,5 +69,9 @@ features! {
         RehearsalEvidence: "rehearsals that compare schemas, or log in",
         SafePreviews: "previews with templates, limits and hostnames of their own",
         OnePlan: "one plan for all applications",
+        BrokenLinks: "databases and routers that avoid a broken link",
+        AnnouncedLosses: "announcing the writes that a takeover has lost",
+        DamagedArchives: "recovering up to a missing file of an archive",
+        CheckedPassphrases: "refusing a passphrase that differs from the present one",
     ],
 }

@@ -5,6 +5,7 @@
 
 mod load;
 mod overload;
+mod shortage;
 
 pub use load::read as machine_load;
 
@@ -92,6 +93,7 @@ impl Reporter {
         let mut ticker = host::aligned_ticker(REPORT_INTERVAL.duration());
         let mut is_acked = true;
         let mut overloads = overload::Overloads::default();
+        let mut shortages = shortage::Shortages::default();
         let missing_programs = watch_programs(self.assignments.clone(), self.context.directories.clone());
         let retained = watch_unclaimed(self.context.directories.clone());
 
@@ -115,6 +117,7 @@ impl Reporter {
                 self.context.crash.at(CrashPoint::BeforeReport);
             }
 
+            let load = load::read(self.context.directories.root());
             let report = Report {
                 cluster: match self.context.cluster.as_str() {
                     "" => snapshot.cluster,
@@ -132,7 +135,8 @@ impl Reporter {
                     stop_deadlines: snapshot.stop_deadlines,
                     deadline_kills: snapshot.deadline_kills,
                     older_supervisors: snapshot.older_supervisors,
-                    load: load::read(self.context.directories.root()),
+                    load,
+                    shortage: shortages.check(&load),
                     isolation: Some(self.isolation.clone()),
                     missing_programs: missing_programs.borrow().clone(),
                     newer_tools: self.newer_tools.borrow().clone(),
@@ -155,12 +159,15 @@ impl Reporter {
             log_change(&outcome, is_acked);
             is_acked = outcome.is_ok();
 
-            if self.context.contact.is_removed()
-                && tokio::time::timeout(REMOVED_DELAY, shutdown.cancelled()).await.is_ok()
-            {
+            if self.context.contact.is_removed() && self.ends_during(REMOVED_DELAY).await {
                 return;
             }
         }
+    }
+
+    /// Waits for a while. Returns true if the heart shuts down meanwhile.
+    async fn ends_during(&self, delay: Duration) -> bool {
+        tokio::time::timeout(delay, self.context.shutdown.cancelled()).await.is_ok()
     }
 
     /// The newest snapshot, with the usage of its instances and without old kills.

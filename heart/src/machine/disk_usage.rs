@@ -10,10 +10,16 @@ use serde_json::Value;
 use super::directories::{Directories, WorkDirectory};
 use crate::records;
 
-/// The usage of a directory's disk; empty if the system does not say.
+/// The usage of a directory's disk by its bytes or by its inodes, whichever is fuller; empty if the system does not say.
 pub fn disk_fill(directory: &Path) -> DiskFill {
-    let used_and_free = host::used_bytes(directory).zip(host::free_bytes(directory));
-    used_and_free.map_or_else(DiskFill::default, |(used, free)| DiskFill { used, free })
+    let disk = host::disk_space(directory).unwrap_or_default();
+    DiskFill { used: disk.used, free: disk.free }
+}
+
+/// The bytes of a directory's disk, as `df` shows them; empty if the system does not say.
+pub fn byte_fill(directory: &Path) -> DiskFill {
+    let disk = host::byte_space(directory).unwrap_or_default();
+    DiskFill { used: disk.used, free: disk.free }
 }
 
 /// The parts of a heart's data directory that belong to applications, with their bytes. Blocks.

@@ -29,6 +29,7 @@ pub(crate) fn buttons(problem: &ApplicationProblem, view: &ApplicationView, righ
         | RemedyAction::Scale { .. }
         | RemedyAction::RunCron { .. }
         | RemedyAction::BackUp { .. }
+        | RemedyAction::AcceptLosses { .. }
         | RemedyAction::EndSession { .. } => rights.in_application(UserRole::Developer, view),
         _ => true,
     };
@@ -50,7 +51,7 @@ fn button(action: &RemedyAction, application_path: &str) -> Html {
         RemedyAction::ShowInstanceLog { instance } => link(&path(&format!("/logs?instance={instance}")), "View logs"),
         RemedyAction::ShowJob { job } => link(&format!("/jobs/{job}"), "View job"),
         RemedyAction::ShowCronRun { run } => link(&path(&format!("/runs/{run}")), "View output"),
-        RemedyAction::ShowService { .. } => link(&path("/data"), "View data"),
+        RemedyAction::ShowService { .. } | RemedyAction::ShowLosses => link(&path("/data"), "View data"),
         RemedyAction::ShowNode { node } => link(&format!("/machines/{node}"), &format!("View node {node}")),
         RemedyAction::ShowDisks => link("/storage", "View storage"),
         RemedyAction::Restart => post(&path("/restart"), "Restart now", &EMPTY),
@@ -72,6 +73,13 @@ fn button(action: &RemedyAction, application_path: &str) -> Html {
         RemedyAction::EndSession { service, process } => {
             let question = end_session_question(*process);
             post(&path(&format!("/services/{service}/sessions/{process}/end")), "End session", &confirmation(&question))
+        }
+        RemedyAction::AcceptLosses { until } => {
+            let fields = html! {
+                input type="hidden" name="until" value=(until.0);
+                (confirmation("Accept this loss? The copy with the lost writes can then expire."))
+            };
+            post(&path("/losses/accept"), "Accept the loss", &fields)
         }
         RemedyAction::Other => EMPTY,
     }

@@ -81,6 +81,7 @@ commands! {
     data::backups::test_restores { #[serde(rename = "NoteTestRestore")] RecordTestRestore }
     data::backups::uploads { AddUpload }
     data::incomplete_restores { RecordIncompleteRestore }
+    data::lost_writes { AcceptLosses, RecordRescueFailure }
     data::moves { MoveFiles }
     data::restores::broken_servers { EmptyServer }
     data::restores::dropped { RecordDropped }

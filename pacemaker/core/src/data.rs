@@ -11,6 +11,7 @@ mod file_copies;
 pub mod incomplete_restores;
 pub mod jobs;
 pub mod lost;
+pub mod lost_writes;
 pub mod moves;
 pub mod only_copies;
 pub mod restores;

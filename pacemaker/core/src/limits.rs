@@ -229,6 +229,9 @@ pub const DELETED_DEFINITIONS_MAX: usize = 200;
 
 /// The age above which the standby of files is a problem: it has missed three rounds.
 pub const STANDBY_AGE_MAX: Span = Span::seconds(60);
+/// The shortest time between two switchovers that follow an application, so that a flapping link does not move its
+/// database back and forth.
+pub const FOLLOW_INTERVAL: Span = Span::seconds(10 * 60);
 
 /// Half the length of a hostname: a generated hostname puts the version, type, application and workspace in front of
 /// the cluster's hostname.
@@ -236,3 +239,6 @@ pub const CLUSTER_HOSTNAME_MAX_BYTES: usize = HOSTNAME_MAX_BYTES / 2;
 
 /// The results of rehearsals that are kept per application. Each has a few kilobytes, on every pacemaker.
 pub const REHEARSALS_KEPT: usize = 5;
+
+/// The most losses of one standby that are remembered. Each is a takeover, of which even a bad week has few.
+pub const LOSSES_MAX: usize = 32;

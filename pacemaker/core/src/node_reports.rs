@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use common::assignment::{HeartReport, RouterReport, Usage};
 use common::id::{InstanceId, NodeId};
+use common::links::Links;
 use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
@@ -27,6 +28,9 @@ pub struct NodeReports {
     /// When most routers last could not connect to an instance on a node. New instances prefer other nodes.
     #[serde(default)]
     pub avoided: BTreeMap<NodeId, Timestamp>,
+    /// Whether hearts reach the nodes with the data of their applications.
+    #[serde(default)]
+    pub links: Links,
 }
 
 impl NodeReports {

@@ -60,6 +60,8 @@ pub(crate) struct Members {
     clocks: Arc<Clocks>,
     /// The leader, while it cannot reach this pacemaker.
     unheard_leader: watch::Sender<Option<NodeId>>,
+    /// When this pacemaker last had a leader; none if it has had none since its start.
+    leader_seen: watch::Sender<Option<Instant>>,
 }
 
 /// Why a member could not be removed.
@@ -92,6 +94,7 @@ impl Members {
             source,
             clocks: Arc::default(),
             unheard_leader: watch::Sender::default(),
+            leader_seen: watch::Sender::default(),
         }
     }
 

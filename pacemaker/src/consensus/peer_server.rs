@@ -13,7 +13,7 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use super::membership::Members;
-use crate::leader::{Leader, ReportError};
+use crate::leader::{Leader, ReportError, ReportReceipt};
 
 /// The most requests of one connection in progress. Beyond that, reading waits.
 const IN_FLIGHT_MAX: usize = 4_096;
@@ -119,7 +119,8 @@ impl Service {
             Request::Propose(SharedCommand(command)) => self.propose(command).await,
             Request::ReadIndex => self.proposer.read_index().await,
             Request::Report(report) => match self.leader.report_locally(*report).await {
-                Ok(()) => PeerResponse::Done,
+                Ok(ReportReceipt::Received) => PeerResponse::Done,
+                Ok(ReportReceipt::RouterCutOff) => PeerResponse::RouterCutOff,
                 Err(error) => self.refuse(&error),
             },
             Request::Sightings => match self.leader.local_reports().await {

@@ -11,8 +11,8 @@ pub(super) mod index;
 pub(super) mod recovery;
 
 use std::io;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use common::time::Timestamp;
@@ -31,6 +31,7 @@ use tokio::time::Instant;
 use self::chain::{ServiceKey, archive_command, head_at};
 use super::BackupRunner;
 use super::gzip::compress_in_parallel;
+use super::progress::Progress;
 use crate::duties::runner::{AttemptOutcome, Duty};
 use crate::services::WalReader;
 
@@ -64,6 +65,8 @@ pub(crate) struct ArchivedService {
     base_failure: Option<BaseFailure>,
     /// The chains that this task has written to the index; none until it has read the index.
     indexed: Option<Vec<Chain>>,
+    /// Only a base backup counts as progress before its end. Log that takes long makes the archive old.
+    progress: Progress,
 }
 
 /// Why the last base backup failed, and when to try again.
@@ -79,7 +82,13 @@ impl Duty for Archiver {
     const POLL_DELAY: Duration = Duration::from_secs(1);
 
     fn due(&mut self, state: &State) -> Vec<(ServiceKey, ArchivedService)> {
-        let task = |key: ServiceKey| ArchivedService { key, failure_count: 0, base_failure: None, indexed: None };
+        let task = |key: ServiceKey| ArchivedService {
+            key,
+            failure_count: 0,
+            base_failure: None,
+            indexed: None,
+            progress: Progress::new(),
+        };
         archived_services(state).into_iter().map(|key| (key.clone(), task(key))).collect()
     }
 
@@ -128,7 +137,7 @@ impl Archiver {
             Some(ArchiveGoal::Wait) => return AttemptOutcome::RetryAfter(WAIT_INTERVAL),
             Some(ArchiveGoal::Discard) => self.runner.record_event(&key, ArchiveEvent::Discarded).await,
             Some(ArchiveGoal::Release) => self.release(task).await,
-            Some(ArchiveGoal::Archive) => self.run_round(task).await,
+            Some(ArchiveGoal::Archive) => self.run_watched_round(task).await,
         };
 
         let failure = outcome.err().map(|error| error.to_string());
@@ -163,6 +172,21 @@ impl Archiver {
         self.runner.write_index(key, &mut task.indexed).await
     }
 
+    /// Runs a round, and reports it as soon as it stalls.
+    async fn run_watched_round(&self, task: &mut ArchivedService) -> io::Result<()> {
+        let key = task.key.clone();
+        let progress = task.progress.clone();
+        let stall = OnceLock::new();
+        let report = |reason: String| async {
+            let status = ArchiveEvent::Status(Some(stall.get_or_init(|| reason).clone()));
+            self.runner.propose_or_log(archive_command(&key, status)).await;
+        };
+
+        progress.watch(Box::pin(self.run_round(task)), report).await?;
+        // The problem is over once a round is in time again.
+        stall.into_inner().map_or(Ok(()), |reason| Err(io::Error::other(reason)))
+    }
+
     async fn run_round(&self, task: &mut ArchivedService) -> io::Result<()> {
         let runner = &self.runner;
         let key = &task.key;
@@ -188,7 +212,7 @@ impl Archiver {
             && let Ok(_permit) = self.bases.try_acquire()
         {
             let delay = ROUND_INTERVAL.get().saturating_mul(task.failure_count).min(BASE_DELAY_MAX);
-            let failure = self.begin_chain(key, &reader).await.err();
+            let failure = self.begin_chain(key, &reader, &task.progress).await.err();
             task.base_failure =
                 failure.map(|error| BaseFailure { reason: error.to_string(), retry_at: Instant::now() + delay });
         }
@@ -216,7 +240,7 @@ impl Archiver {
         1 << quarter.clamp(WAITING_MEGABYTES_MIN, WAITING_MEGABYTES_MAX).ilog2()
     }
 
-    async fn begin_chain(&self, key: &ServiceKey, reader: &WalReader) -> io::Result<()> {
+    async fn begin_chain(&self, key: &ServiceKey, reader: &WalReader, progress: &Progress) -> io::Result<()> {
         let runner = &self.runner;
         runner.check_archive_space().await?;
         let (bytes, end) = reader.base().await?;
@@ -225,7 +249,8 @@ impl Archiver {
         let bytes = bytes.inspect_ok(move |part| {
             counter.fetch_add(part.len() as u64, Ordering::Relaxed);
         });
-        let mut base = runner.store_file(key, compress_in_parallel(bytes.boxed()), Timestamp(0)).await?;
+        let mut base =
+            runner.store_file(key, compress_in_parallel(progress.counting(bytes.boxed())), Timestamp(0)).await?;
         base.restored_size = Some(size.load(Ordering::Relaxed));
 
         let ended = async {

@@ -2,8 +2,13 @@
 //!
 //! All objects pass through [`BucketStore`]. It encrypts and decrypts those whose names end with `.age`, so its callers
 //! only see the content, and old objects stay readable next to encrypted ones.
+//!
+//! Small requests have a short time limit. A large transfer has none, so a small request checks the bucket while it waits.
 
+mod clients;
 mod encryption;
+mod errors;
+mod upload;
 
 use std::collections::BTreeSet;
 use std::io;
@@ -17,45 +22,32 @@ use common::secret::Secret;
 use common::time::Timestamp;
 use futures_util::stream::BoxStream;
 use futures_util::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
-use object_store::aws::{AmazonS3, AmazonS3Builder};
+use object_store::aws::AmazonS3;
 use object_store::path::Path;
-use object_store::{
-    ClientOptions, GetOptions, GetRange, ObjectMeta, ObjectStore as _, ObjectStoreExt as _, RetryConfig, WriteMultipart,
-};
+use object_store::{GetOptions, GetRange, ObjectMeta, ObjectStore as _, ObjectStoreExt as _};
 use pacemaker_core::records::backups::Bucket;
 use tokio::runtime::Handle;
 
+use self::clients::{Clients, RequestKind, SMALL_TIMEOUT};
 pub(crate) use self::encryption::BucketKey;
-use self::encryption::Encryption;
+use self::errors::{io_error, refusal_code};
 use crate::auth::sealing::Sealer;
 use crate::context::ClusterContext;
 use crate::data::seekable::{ReadSeek, SeekableStream};
-use crate::storage::s3_endpoint::parse_endpoint;
 
 /// The name under which a bucket's secret key is sealed.
 pub(crate) const BUCKET_SEAL_NAME: &str = "PM_BUCKET";
-/// An upload has at most 10,000 parts.
-const PART_BYTES: usize = 32 << 20;
-/// Parts that are sent at once; each is kept in memory.
-const PARTS_AT_ONCE: usize = 2;
-/// How long a server may be silent before it is considered gone. A part that is sent to it may take as long.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(600);
 /// How long reading one backup may take.
 pub(crate) const TOTAL_TIMEOUT: Duration = Duration::from_secs(24 * 3_600);
 /// The time limit for repeating a request while a person waits for the result.
 pub(crate) const SHORT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The object with which a bucket is tested.
 pub(super) const PROBE_OBJECT: &str = "paasmaker-was-here";
-/// The region for stores that have none.
-const DEFAULT_REGION: &str = "us-east-1";
-/// The codes with which S3 refuses a key. Its status 403 also has other causes, such as a wrong clock.
-const KEY_REFUSALS: [&str; 5] =
-    ["InvalidAccessKeyId", "SignatureDoesNotMatch", "AccessDenied", "ExpiredToken", "InvalidToken"];
 
 /// An open bucket.
 #[derive(Debug)]
 pub(crate) struct BucketStore {
-    bucket: AmazonS3,
+    clients: Clients,
     prefix: Path,
     /// The command that gives the cluster another key for this bucket. None outside a cluster.
     rekey_command: Option<String>,
@@ -102,27 +94,36 @@ impl BucketStore {
             .ok_or_else(|| io::Error::other("its URL does not have the form `s3://BUCKET/PREFIX`"))?;
         let (name, prefix) = location.split_once('/').unwrap_or((location, ""));
 
-        let mut builder = AmazonS3Builder::new()
-            .with_bucket_name(name)
-            .with_region(bucket.region.as_deref().unwrap_or(DEFAULT_REGION))
-            .with_access_key_id(&bucket.access_key)
-            .with_secret_access_key(bucket.secret.reveal())
-            // A database reads as fast as it can load, and the stream may take that long.
-            .with_retry(RetryConfig { retry_timeout: timeout, ..RetryConfig::default() });
-        let mut options = ClientOptions::new().with_timeout_disabled().with_read_timeout(IDLE_TIMEOUT.min(timeout));
-        if let Some(endpoint) = &bucket.endpoint {
-            let endpoint = parse_endpoint(endpoint).map_err(io::Error::other)?;
-            let is_plain = endpoint.starts_with("http://");
-            builder = builder.with_endpoint(endpoint);
-            options = options.with_allow_http(is_plain);
-        }
+        let clients = Clients::new(bucket, name, timeout)?;
+        Ok(Self { clients, prefix: Path::from(prefix), rekey_command: None, key: None, encrypts: false })
+    }
 
-        let bucket = builder.with_client_options(options).build().map_err(|error| io_error(&error))?;
-        Ok(Self { bucket, prefix: Path::from(prefix), rekey_command: None, key: None, encrypts: false })
+    /// The client for small requests.
+    fn small(&self) -> io::Result<AmazonS3> {
+        self.clients.get(RequestKind::Small)
+    }
+
+    /// Waits for a step of a large transfer, unless the bucket stops answering small requests.
+    async fn while_responding<T>(&self, step: impl Future<Output = object_store::Result<T>>) -> io::Result<T> {
+        let checking = async {
+            loop {
+                host::delay(SMALL_TIMEOUT.get()).await;
+                if let Err(error) = self.written(PROBE_OBJECT).await {
+                    return error;
+                }
+            }
+        };
+
+        tokio::select! {
+            outcome = step => outcome.map_err(|error| self.io_error(&error)),
+            error = Box::pin(checking) => Err(error),
+        }
     }
 
     /// Converts the error of a request. A refused key gets a short message with its remedy.
     fn io_error(&self, error: &object_store::Error) -> io::Error {
+        // The upload that has failed in this way cannot be repeated here, but its next attempt will have checksums.
+        self.clients.learn_from(error);
         let Some(code) = refusal_code(error) else {
             return io_error(error);
         };
@@ -141,23 +142,25 @@ impl BucketStore {
     /// Writes an object, reads it and deletes it. Returns true if the bucket keeps deleted objects as old versions.
     pub(crate) async fn probe(&self) -> io::Result<bool> {
         let path = self.object_path(PROBE_OBJECT);
-        self.bucket.put(&path, "?".into()).await.map_err(|error| self.io_error(&error))?;
+        self.put_sealed(PROBE_OBJECT, b"?".to_vec()).await?;
         // Cloudflare's R2 has no versions, but names a version in its response to a write. So ask a read.
-        let metadata = self.bucket.get(&path).await.map_err(|error| self.io_error(&error))?.meta;
-        self.bucket.delete(&path).await.map_err(|error| self.io_error(&error))?;
+        let metadata = self.small()?.get(&path).await.map_err(|error| self.io_error(&error))?.meta;
+        self.small()?.delete(&path).await.map_err(|error| self.io_error(&error))?;
         Ok(metadata.version.is_some_and(|version| version != "null"))
     }
 
     /// Creates or replaces a small object that is already sealed or locked, and is not encrypted again.
     pub(crate) async fn put_sealed(&self, key: &str, bytes: Vec<u8>) -> io::Result<()> {
-        self.bucket.put(&self.object_path(key), bytes.into()).await.map(drop).map_err(|error| self.io_error(&error))
+        let size = bytes.len() as u64;
+        self.put_small(key, bytes.into()).await?;
+        self.check_stored(key, size).await
     }
 
     /// An object of `put_sealed`; none if it does not exist. If the key may not list the bucket, a missing object is
     /// "denied".
     pub(super) async fn sealed(&self, key: &str) -> io::Result<Option<Bytes>> {
         use object_store::Error::{NotFound, PermissionDenied};
-        let response = match self.bucket.get(&self.object_path(key)).await {
+        let response = match self.small()?.get(&self.object_path(key)).await {
             Err(NotFound { .. } | PermissionDenied { .. }) => return Ok(None),
             response => response.map_err(|error| self.io_error(&error))?,
         };
@@ -176,63 +179,6 @@ impl BucketStore {
         }
         let key = self.key.as_ref().ok_or_else(|| io::Error::other(format!("`{object}` is encrypted")))?;
         Ok(Some(key))
-    }
-
-    /// Uploads a stream as it arrives. Returns the digest and the size of the content, without encryption.
-    pub(crate) async fn write(
-        &self,
-        key: &str,
-        bytes: BoxStream<'static, io::Result<Bytes>>,
-    ) -> io::Result<PackageReference> {
-        if !key.ends_with(self.suffix()) {
-            return Err(io::Error::other(format!("`{key}` would be readable in an encrypted bucket")));
-        }
-        let encryption = self.key_for(key)?.map(BucketKey::encrypt).transpose()?;
-
-        let upload = self.bucket.put_multipart(&self.object_path(key)).await.map_err(|error| self.io_error(&error))?;
-        let mut upload = WriteMultipart::new_with_chunk_size(upload, PART_BYTES);
-
-        match self.send_parts(&mut upload, bytes, encryption).await {
-            Ok(content) => {
-                upload.finish().await.map_err(|error| self.io_error(&error))?;
-                Ok(content)
-            }
-            Err(error) => {
-                if let Err(error) = upload.abort().await {
-                    tracing::warn!(
-                        key,
-                        %error,
-                        "could not abort the upload of a backup: a part of it stays in the bucket"
-                    );
-                }
-                Err(error)
-            }
-        }
-    }
-
-    async fn send_parts(
-        &self,
-        upload: &mut WriteMultipart,
-        mut bytes: BoxStream<'static, io::Result<Bytes>>,
-        mut encryption: Option<Encryption>,
-    ) -> io::Result<PackageReference> {
-        let mut hasher = Hasher::default();
-        let mut size = 0;
-        while let Some(chunk) = bytes.try_next().await? {
-            hasher.update(&chunk);
-            size += chunk.len() as u64;
-
-            match &mut encryption {
-                Some(encryption) => upload.put(encryption.push(&chunk)?),
-                None => upload.put(chunk),
-            }
-            upload.wait_for_capacity(PARTS_AT_ONCE).await.map_err(|error| self.io_error(&error))?;
-        }
-
-        if let Some(encryption) = encryption {
-            upload.put(encryption.finish()?);
-        }
-        Ok(PackageReference { digest: hasher.finish(), size })
     }
 
     /// The bytes of an object. If they differ from what was written, the stream ends with an error.
@@ -264,7 +210,7 @@ impl BucketStore {
     /// Deletes objects; an object that is already gone is not an error.
     pub(crate) async fn delete(&self, keys: &BTreeSet<String>) -> io::Result<()> {
         for key in keys {
-            match self.bucket.delete(&self.object_path(key)).await {
+            match self.small()?.delete(&self.object_path(key)).await {
                 Ok(()) | Err(object_store::Error::NotFound { .. }) => {}
                 Err(error) => return Err(self.io_error(&error)),
             }
@@ -272,12 +218,16 @@ impl BucketStore {
         Ok(())
     }
 
-    /// When an object was written; none if it does not exist. If the key may not list the bucket, a missing object is
-    /// "denied".
+    /// When an object was written; none if it does not exist.
     pub(crate) async fn written(&self, key: &str) -> io::Result<Option<Timestamp>> {
+        Ok(self.metadata(key).await?.as_ref().map(time_of))
+    }
+
+    /// None if the object does not exist. If the key may not list the bucket, a missing object is "denied".
+    async fn metadata(&self, key: &str) -> io::Result<Option<ObjectMeta>> {
         use object_store::Error::{NotFound, PermissionDenied};
-        match self.bucket.head(&self.object_path(key)).await {
-            Ok(metadata) => Ok(Some(time_of(&metadata))),
+        match self.small()?.head(&self.object_path(key)).await {
+            Ok(metadata) => Ok(Some(metadata)),
             Err(NotFound { .. } | PermissionDenied { .. }) => Ok(None),
             Err(error) => Err(self.io_error(&error)),
         }
@@ -285,7 +235,8 @@ impl BucketStore {
 
     /// The content of an object, without comparing it to a digest.
     pub(crate) async fn bytes(&self, key: &str) -> io::Result<BoxStream<'static, io::Result<Bytes>>> {
-        let response = self.bucket.get(&self.object_path(key)).await.map_err(|error| self.io_error(&error))?;
+        let client = self.clients.get(RequestKind::Stream)?;
+        let response = self.while_responding(client.get(&self.object_path(key))).await?;
         let bytes = response.into_stream().map_err(|error| io_error(&error)).boxed();
 
         match self.key_for(key)? {
@@ -297,9 +248,9 @@ impl BucketStore {
     /// The content of an object, of which only the parts that are read are downloaded. Blocks, and so does the reader.
     pub(super) fn open_seekable(&self, key: &str) -> io::Result<Box<dyn ReadSeek>> {
         let path = self.object_path(key);
-        let size = Handle::current().block_on(self.bucket.head(&path)).map_err(|error| self.io_error(&error))?.size;
+        let size = Handle::current().block_on(self.small()?.head(&path)).map_err(|error| self.io_error(&error))?.size;
 
-        let bucket = self.bucket.clone();
+        let bucket = self.clients.get(RequestKind::Stream)?;
         let object = SeekableStream::new(size, move |offset| {
             let bucket = bucket.clone();
             let path = path.clone();
@@ -332,7 +283,7 @@ impl BucketStore {
 
     /// The objects below a folder.
     pub(super) async fn list(&self, folder: &str) -> io::Result<Vec<UnknownBackup>> {
-        let listing = self.bucket.list(Some(&self.object_path(folder)));
+        let listing = self.small()?.list(Some(&self.object_path(folder)));
         let objects: Vec<_> = listing.try_collect().await.map_err(|error| self.io_error(&error))?;
 
         let views = objects.iter().filter_map(|object| {
@@ -378,54 +329,21 @@ fn rekey_command(bucket: &Bucket) -> String {
     format!("`pm cluster bucket {url}{option} --access-key NAME`")
 }
 
-/// The code of a response that refuses the access key. The library has the response only in its message.
-fn refusal_code(error: &object_store::Error) -> Option<&'static str> {
-    let message = error.to_string();
-    let is_denied =
-        matches!(error, object_store::Error::PermissionDenied { .. } | object_store::Error::Unauthenticated { .. });
-    if is_denied && !message.contains("<Code>") {
-        return Some("access denied");
-    }
-
-    KEY_REFUSALS.into_iter().find(|code| message.contains(&format!("<Code>{code}</Code>")))
-}
-
-fn io_error(error: &object_store::Error) -> io::Error {
-    let kind = match error {
-        object_store::Error::NotFound { .. } => io::ErrorKind::NotFound,
-        _ => io::ErrorKind::Other,
-    };
-    // The library's message already includes the causes.
-    io::Error::new(kind, error.to_string())
-}
-
 #[cfg(test)]
 mod tests {
-    use pacemaker_core::records::settings::Sealed;
-
     use super::*;
 
     fn message_for(code: &str) -> String {
+        let sealer = Sealer::new("cluster");
         let bucket = Bucket {
             url: "s3://backups/cluster".to_owned(),
             endpoint: Some("https://s3.example.com".to_owned()),
             region: None,
             access_key: "key".to_owned(),
-            secret: Sealed(String::new()),
+            secret: sealer.seal(BUCKET_SEAL_NAME, "secret"),
             keeps_versions: false,
         };
-        let store = BucketStore {
-            bucket: AmazonS3Builder::new()
-                .with_bucket_name("backups")
-                .with_access_key_id("key")
-                .with_secret_access_key("secret")
-                .build()
-                .unwrap(),
-            prefix: Path::default(),
-            rekey_command: Some(rekey_command(&bucket)),
-            key: None,
-            encrypts: false,
-        };
+        let store = BucketStore::open(&bucket, &sealer, SHORT_TIMEOUT).unwrap();
 
         let source = format!("Error performing POST: 403 Forbidden: <Error><Code>{code}</Code></Error>").into();
         store.io_error(&object_store::Error::PermissionDenied { path: "1.gz".to_owned(), source }).to_string()

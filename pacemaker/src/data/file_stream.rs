@@ -123,7 +123,8 @@ impl BackupRunner {
         result(&outcome.end, &outcome.errors)
     }
 
-    async fn files_client(
+    /// Starts a task on all directories that the application has on a node.
+    pub(super) async fn files_client(
         &self,
         ends: FileStream,
         node: NodeId,

@@ -2,6 +2,7 @@
 //! there.
 
 pub(super) mod drains;
+pub(super) mod following;
 
 use std::io;
 use std::time::Duration;

@@ -1,17 +1,16 @@
-//! The duties for standbys of files: copying the changes in rounds, and rescuing the files of a former primary.
+//! The duty for standbys of files, which copies their changes in rounds.
 
 mod freeze_budget;
+pub(super) mod rescues;
 
 use std::future::Ready;
 use std::io;
 use std::time::Duration;
 
-use common::assignment::TEMPORARY_COPY;
 use common::freeze::FREEZE_LIMIT;
 use common::id::{ApplicationId, NodeId};
 use pacemaker_core::State;
-use pacemaker_core::command::{Command, RecordRescue, StepFileStandby};
-use pacemaker_core::data::standbys::files::takeover::{self, DueRescue};
+use pacemaker_core::command::{Command, StepFileStandby};
 use pacemaker_core::data::standbys::files::{FileStandbyStep, active_standby};
 use pacemaker_core::lookups::missing_software::describe_missing_software;
 use pacemaker_core::lookups::takeovers;
@@ -29,8 +28,6 @@ use crate::services::ServiceError;
 const ROUND_INTERVAL: Duration = Duration::from_secs(15);
 /// The rounds that fail because of a standby's node before another node is tried. A reboot takes less.
 const FAILURES_MAX: u32 = 8;
-/// The time between two attempts to rescue files, which are safe where they are.
-const RESCUE_DELAY: Duration = Duration::from_secs(30);
 
 /// Tells `stream_files` that no step comes before the last pass.
 const NO_STEP_BEFORE_LAST_PASS: Option<Ready<io::Result<()>>> = None;
@@ -108,7 +105,7 @@ impl FileStandbys {
         let started = Instant::now();
         let ends = FileStream { application: rounds.application, from, to: copy.node, copy: copy.number };
 
-        let copying = with_permit(&runner.permits.rounds, async {
+        let copying = Box::pin(with_permit(&runner.permits.rounds, async {
             let began = replica.now();
             let reports =
                 runner.stream_files(ends, [&["send-round"], &["receive-round"]], NO_STEP_BEFORE_LAST_PASS).await?;
@@ -124,7 +121,14 @@ impl FileStandbys {
                 "copied the changes of files to their standby"
             );
             Ok((began, Duration::from_millis(frozen_ms)))
+        }));
+        let is_first_copy = replica.read(|state| {
+            active_standby(state, ends.application).is_some_and(|(_, standby)| !standby.has_complete(copy))
         });
+        let copying = async {
+            let _repair = if is_first_copy { Some(runner.begin_repair([from, copy.node]).await) } else { None };
+            copying.await
+        };
 
         let outcome = tokio::select! {
             biased;
@@ -141,7 +145,8 @@ impl FileStandbys {
                 (FileStandbyStep::Copied(copy, began), frozen)
             }
             Err(failure) => {
-                if failure.node == copy.node {
+                // A copy on another node would only add to an overload.
+                if failure.node == copy.node && !runner.leader.conditions().has_overloaded(&[from, copy.node]) {
                     rounds.failure_count += 1;
                 }
                 // A client that fails does not report its freeze, which may have lasted for the whole round.
@@ -181,65 +186,5 @@ impl FileStandbys {
                     .to_owned(),
             }
         })
-    }
-}
-
-/// The duty to copy the files of a former primary next to the live files, when its machine is back.
-#[derive(Clone, Debug)]
-pub(crate) struct Rescues(pub(crate) BackupRunner);
-
-impl Duty for Rescues {
-    /// The application, and the node that was its primary.
-    type Key = (ApplicationId, NodeId);
-    type Task = (ApplicationId, NodeId);
-
-    fn due(&mut self, state: &State) -> Vec<(Self::Key, Self::Task)> {
-        state
-            .applications()
-            .values()
-            .flat_map(|owner| owner.file_standby.former.keys().map(|node| (owner.id, *node)))
-            .filter(|(id, node)| takeover::due_rescue(state, *id, *node).is_some())
-            .map(|key| (key, key))
-            .collect()
-    }
-
-    async fn attempt(&self, &mut (application, from): &mut Self::Task) -> AttemptOutcome {
-        let runner = &self.0;
-        let replica = &self.0.context.replica;
-        let due_rescue = |state: &State| takeover::due_rescue(state, application, from);
-        let Some(due @ DueRescue { to, number }) = replica.read(due_rescue) else {
-            return AttemptOutcome::Done;
-        };
-
-        let rescue = async {
-            let ends = FileStream { application, from, to, copy: TEMPORARY_COPY };
-            let number = number.to_string();
-            let left_files = replica.read(|state| takeover::files_left_on(state, application, from));
-            let also_flags: Vec<String> = left_files.iter().map(|number| format!("--also={number}")).collect();
-            let [send, receive] = ["send", "receive"].map(|task| {
-                Vec::from_iter([task, "--keep", &number].into_iter().chain(also_flags.iter().map(String::as_str)))
-            });
-
-            let reports = runner.stream_files(ends, [&send, &receive], NO_STEP_BEFORE_LAST_PASS).await?;
-            let sizes = serde_json::from_str(&reports.receiver)?;
-            let command = Command::RecordRescue(RecordRescue { application, from, to, sizes });
-            propose_as_platform(&runner.proposer, command).await.map_err(io::Error::other)
-        };
-
-        let outcome = tokio::select! {
-            biased;
-            () = replica.wait_for(|state| (due_rescue(state) != Some(due)).then_some(())) => Ok(()),
-            outcome = with_permit(&runner.permits.backups, rescue) => outcome,
-        };
-
-        if let Err(error) = outcome {
-            tracing::warn!(
-                %application,
-                %error,
-                "could not keep the files from before a takeover as a backup: trying again"
-            );
-            return AttemptOutcome::RetryAfter(RESCUE_DELAY);
-        }
-        AttemptOutcome::Done
     }
 }

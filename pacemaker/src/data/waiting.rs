@@ -18,6 +18,7 @@ use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
 use super::BackupRunner;
+use super::repairs::RepairBudget;
 use crate::duties::runner::{AttemptOutcome, Duty};
 use crate::services::ServiceError;
 use crate::storage::blobs::JobLogs;
@@ -38,6 +39,7 @@ pub(crate) struct BackupPermits {
     pub(super) restores: Semaphore,
     /// The permits for the rounds of standbys. Most rounds find little to copy.
     pub(super) rounds: Semaphore,
+    pub(crate) repairs: RepairBudget,
     /// The permit to move copies between the servers of a pair.
     pub(super) gathering: Semaphore,
     /// The bases that follow their archives. The next leader finds them again, with a copy or the nightly test.
@@ -64,6 +66,7 @@ impl Default for BackupPermits {
             backups: Semaphore::new(2),
             restores: Semaphore::new(4),
             rounds: Semaphore::new(8),
+            repairs: RepairBudget::default(),
             gathering: Semaphore::new(1),
             bases: Mutex::default(),
             template_bases: Mutex::default(),

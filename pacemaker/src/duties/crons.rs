@@ -237,6 +237,11 @@ impl CronLoop {
             return if is_leader { Instant::now() + RETRY_DELAY } else { latest };
         };
 
+        // A leader that is cut off could record nothing.
+        if !self.parts.proposer.has_quorum() {
+            return latest;
+        }
+
         self.record_ended_commands(status.term).await;
 
         let clock = self.parts.wall;

@@ -2,8 +2,8 @@
 //!
 //! To add a duty, implement [`Duty`] next to its subject, and add its line to `start_duties` in `start/duties.rs`.
 //!
-//! A duty's tasks run only while this pacemaker leads. The next leader finds what is still due in the state, and starts
-//! again. So a task must be repeatable, and must record its result in the log.
+//! A duty's tasks run only while this pacemaker leads a majority. The next leader finds what is still due in the state,
+//! and starts again. So a task must be repeatable, and must record its result in the log.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,6 +15,7 @@ use pacemaker_core::State;
 use pacemaker_core::command::Command;
 use pacemaker_core::records::users::{Author, PLATFORM};
 use pacemaker_raft::{Proposer, Replica};
+use tokio::sync::watch;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio_util::sync::CancellationToken;
 
@@ -26,6 +27,10 @@ const POLL_INTERVAL: Duration = Duration::from_secs(5);
 const CATCH_UP_DELAY: Duration = Duration::from_millis(100);
 /// The pause after a panic: long, because it probably happens again.
 const PANIC_DELAY: Duration = Duration::from_secs(60);
+/// The time between two checks whether a majority follows this leader.
+const MAJORITY_INTERVAL: Duration = Duration::from_secs(1);
+/// After this many failed checks in a row, the duties end. Raft lets a leader that hears nothing keep its title.
+const MAJORITY_CHECKS: u32 = 5;
 
 /// Work of one kind that the leader does.
 pub(crate) trait Duty: Clone + Send + Sync + 'static {
@@ -71,16 +76,30 @@ pub(crate) enum AttemptOutcome {
 /// Starts the loops of duties.
 #[derive(Debug)]
 pub(crate) struct Duties<'a> {
-    pub(crate) tasks: &'a mut JoinSet<()>,
-    pub(crate) proposer: &'a Proposer,
-    pub(crate) replica: &'a Arc<Replica>,
-    pub(crate) shutdown: &'a CancellationToken,
+    tasks: &'a mut JoinSet<()>,
+    proposer: &'a Proposer,
+    replica: &'a Arc<Replica>,
+    shutdown: &'a CancellationToken,
+    /// The number of times that this pacemaker has lost its majority as the leader.
+    lost_majorities: watch::Receiver<u64>,
 }
 
 /// The work of a duty in one term, without the duty's type.
 type TermWork = Box<dyn Fn(u64) -> BoxedTask + Send + Sync>;
 
-impl Duties<'_> {
+impl<'a> Duties<'a> {
+    pub(crate) fn new(
+        tasks: &'a mut JoinSet<()>,
+        proposer: &'a Proposer,
+        replica: &'a Arc<Replica>,
+        shutdown: &'a CancellationToken,
+    ) -> Self {
+        let (losses, lost_majorities) = watch::channel(0);
+        let watching = shutdown.clone().run_until_cancelled_owned(watch_majority(proposer.clone(), losses));
+        tasks.spawn(boxed(async { watching.await.unwrap_or_default() }));
+        Self { tasks, proposer, replica, shutdown, lost_majorities }
+    }
+
     /// Carries out a duty whenever this pacemaker leads, until `shutdown`.
     pub(crate) fn start(&mut self, duty: impl Duty) {
         let replica = Arc::clone(self.replica);
@@ -91,23 +110,38 @@ impl Duties<'_> {
             Box::pin(async move { work(duty, &replica).await })
         });
 
-        let proposer = self.proposer.clone();
-        let shutdown = self.shutdown.clone();
-        self.tasks.spawn(boxed(run(work, proposer, Arc::clone(self.replica), shutdown)));
+        let running = run(work, self.proposer.clone(), Arc::clone(self.replica), self.lost_majorities.clone());
+        let running = self.shutdown.clone().run_until_cancelled_owned(running);
+        self.tasks.spawn(boxed(async { running.await.unwrap_or_default() }));
     }
 }
 
-async fn run(work: TermWork, proposer: Proposer, replica: Arc<Replica>, shutdown: CancellationToken) {
-    // Refusing the commands of a duty is not enough, because it also acts on servers, buckets and files.
-    if shutdown.run_until_cancelled(replica.until_adopted()).await.is_none() {
-        return;
+/// Counts the times that a leader loses its majority. Never returns.
+async fn watch_majority(proposer: Proposer, losses: watch::Sender<u64>) {
+    let mut failed_checks = 0_u32;
+    loop {
+        tokio::time::sleep_until(host::next_aligned_tick(MAJORITY_INTERVAL)).await;
+        let is_alone = proposer.status().is_leader && !proposer.has_quorum();
+        failed_checks = if is_alone { failed_checks.saturating_add(1) } else { 0 };
+
+        if failed_checks == MAJORITY_CHECKS {
+            tracing::warn!("no majority answers this leader: ending its duties");
+            losses.send_modify(|count| *count += 1);
+        }
     }
+}
+
+/// Carries out a duty in each term that this pacemaker leads. Never returns.
+async fn run(work: TermWork, proposer: Proposer, replica: Arc<Replica>, mut lost_majorities: watch::Receiver<u64>) {
+    // Refusing the commands of a duty is not enough, because it also acts on servers, buckets and files.
+    replica.until_adopted().await;
 
     loop {
         let status = proposer.status();
         tokio::select! {
-            () = shutdown.cancelled() => return,
             () = proposer.leadership_changed(status) => {}
+            // The duty begins again once a majority has confirmed this leader.
+            Ok(()) = lost_majorities.changed() => {}
             () = lead(&work, &proposer, status.term), if status.is_leader => {}
         }
     }

@@ -8,10 +8,12 @@ use std::time::Duration;
 
 use common::id::{ApplicationId, NodeId};
 use common::manifest::service::ADMINISTRATOR;
+use common::replication::CopyStage;
 use common::secret::Secret;
 use common::time::Timestamp;
 use futures_util::FutureExt as _;
 use futures_util::future::join_all;
+use host::Backoff;
 use host::bugs::contain;
 use node::supervisor::call;
 use pacemaker_core::State;
@@ -27,9 +29,11 @@ use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
 use super::runner::{AttemptOutcome, Duty, propose_as_platform};
+use crate::consensus::membership::Members;
 use crate::context::ClusterContext;
 use crate::data::BackupRunner;
 use crate::data::held_clients::{HeldClients, current_assignments};
+use crate::data::repairs::Repair;
 use crate::services::password;
 
 /// The time limit for a server's response. A round that waits this long still fits into a lease twice.
@@ -40,8 +44,10 @@ const ROUND_DELAY: Duration = Duration::from_millis(250);
 const SHORT_DELAY: Duration = Duration::from_millis(30);
 /// The longest wait for transactions before a switchover. New connections wait meanwhile, and their visitors too.
 const TRANSACTIONS_TIMEOUT: Duration = Duration::from_secs(3);
-/// The pause after the copies of a retired server could not be fetched.
-const GATHER_DELAY: Duration = Duration::from_secs(30);
+/// The pauses after the copies of a retired server could not be fetched. Each attempt may transfer all of them.
+const GATHER_BACKOFF: Backoff = Backoff::new(Duration::from_secs(30), Duration::from_hours(1));
+/// The longest time for which a failover is left to the next leader. A handover takes four seconds.
+const HANDOVER_TIMEOUT: Duration = Duration::from_secs(10);
 /// For how long after a decision the rounds use [`SHORT_DELAY`].
 const SHORT_DELAYS_FOR: Duration = Duration::from_secs(1);
 
@@ -61,6 +67,7 @@ const END_REPLICATION: &str = "SELECT pg_terminate_backend(pid) FROM pg_stat_rep
 pub(crate) struct Standbys {
     pub(crate) proposer: Proposer,
     pub(crate) context: ClusterContext,
+    pub(crate) members: Members,
     pub(crate) backups: BackupRunner,
 }
 
@@ -78,6 +85,11 @@ pub(crate) struct WatchState {
     archiving: Option<ArchiveRound>,
     /// The move of copies that precedes forgetting a retired server. True if it has succeeded.
     gathering: Option<JoinHandle<bool>>,
+    gather_backoff: Backoff,
+    /// The copy that the standby needs.
+    repair: Option<Repair>,
+    /// Since when a failover has been left to the next leader.
+    postponed_since: Option<Instant>,
     /// The wait for clients that precedes a planned promotion.
     switchover: Option<JoinHandle<()>>,
     /// Since when the servers have had unencrypted connections although their nodes encrypt.
@@ -110,6 +122,9 @@ impl Duty for Standbys {
             decided_at: now,
             archiving: None,
             gathering: None,
+            gather_backoff: GATHER_BACKOFF,
+            repair: None,
+            postponed_since: None,
             switchover: None,
             plain_since: None,
             next_reconnect: now,
@@ -143,8 +158,11 @@ impl Duty for Standbys {
         let responses = join_all(requests).await;
         let elapsed_ms = u64::try_from(watch.started.elapsed().as_millis()).unwrap_or(u64::MAX);
         watch.reports.record(Timestamp(elapsed_ms), responses);
+        watch.reports.conditions = self.backups.leader.conditions();
+        self.budget_copy(watch);
 
         let Some(command) = replica.read(|state| replication_step(state, server, &watch.reports)) else {
+            watch.postponed_since = None;
             let is_recent = watch.decided_at.elapsed() < SHORT_DELAYS_FOR;
             return AttemptOutcome::RetryAfter(if is_recent { SHORT_DELAY } else { ROUND_DELAY });
         };
@@ -154,6 +172,9 @@ impl Duty for Standbys {
         }
         if step == ReplicationStep::Confirm && !self.has_archived(watch, served, command.epoch) {
             return AttemptOutcome::RetryAfter(SHORT_DELAY);
+        }
+        if matches!(step, ReplicationStep::Promote(_) | ReplicationStep::Unpair) && self.awaits_handover(watch).await {
+            return AttemptOutcome::RetryAfter(ROUND_DELAY);
         }
         if matches!(step, ReplicationStep::Promote(_)) && self.waits_for_clients(watch, &servers, password) {
             return AttemptOutcome::RetryAfter(SHORT_DELAY);
@@ -165,16 +186,44 @@ impl Duty for Standbys {
         }
 
         tracing::info!(%server, ?step, "recorded a decision about the standby of a database");
-        if matches!(step, ReplicationStep::Promote(_) | ReplicationStep::Place(_) | ReplicationStep::EndUpdate(_)) {
+        let is_promotion = matches!(step, ReplicationStep::Promote(_) | ReplicationStep::Follow);
+        if is_promotion || matches!(step, ReplicationStep::Place(_) | ReplicationStep::EndUpdate(_)) {
             watch.reports.restart_clocks();
         }
         watch.decided_at = Instant::now();
         watch.switchover = None;
+        watch.postponed_since = None;
         AttemptOutcome::RetryAfter(Duration::ZERO)
     }
 }
 
 impl Standbys {
+    /// Gives the standby its turn to copy the primary's data, if it needs one and the budget allows it.
+    fn budget_copy(&self, watch: &mut WatchState) {
+        let nodes = self.context.replica.read(|state| {
+            let server = state.applications().get(&watch.server)?;
+            Some([server.data_node?, server.replication.as_ref()?.standby?])
+        });
+        let stage = nodes.and_then(|[_, standby]| watch.reports.copy_stage(standby));
+        watch.repair.take_if(|repair| stage.is_none() || Some(repair.nodes) != nodes);
+
+        if let Some((nodes, stage)) = nodes.zip(stage) {
+            let repair = watch.repair.get_or_insert_with(|| self.backups.permits.repairs.request(nodes));
+            match stage {
+                CopyStage::Wanted => repair.try_begin(&watch.reports.conditions),
+                CopyStage::Running => repair.adopt(),
+            }
+        }
+        watch.reports.may_copy = watch.repair.as_ref().is_some_and(Repair::has_begun);
+    }
+
+    /// True while a failover is left to a pacemaker that reaches both servers. This leader would choose the server that
+    /// it reaches, which the application may not.
+    async fn awaits_handover(&self, watch: &mut WatchState) -> bool {
+        let since = *watch.postponed_since.get_or_insert_with(Instant::now);
+        since.elapsed() < HANDOVER_TIMEOUT && self.members.expects_handover().await
+    }
+
     /// Makes a standby connect again after encryption was turned on. Otherwise, it would keep its connection forever.
     fn end_plain_replication(&self, watch: &mut WatchState, servers: &[(NodeId, SocketAddr)], password: &Secret) {
         let plain_servers: Vec<_> = self.context.replica.read(|state| {
@@ -244,12 +293,13 @@ impl Standbys {
         let task = watch.gathering.get_or_insert_with(|| {
             let backups = self.backups.clone();
             let served = served.clone();
+            let delay = watch.gather_backoff.next_wait();
             host::spawn(async move {
                 let Err(error) = Box::pin(backups.server_copies().gather_copies(&served)).await else {
                     return true;
                 };
                 tracing::warn!(application = %served.application, %error, "could not fetch copies from a retired server");
-                host::delay(GATHER_DELAY).await;
+                host::delay(delay).await;
                 false
             })
         });

@@ -33,6 +33,8 @@ use crate::storage::s3_endpoint::parse_endpoint;
 
 /// The most unknown backups in a list, which people read. The API's description has the same number.
 const UNKNOWN_SHOWN: usize = 1_000;
+/// The most objects by which a bucket is recognized. A restored state also lists objects that were deleted since.
+const SAMPLES_MAX: usize = 16;
 
 pub(crate) fn endpoints() -> Vec<Route> {
     vec![
@@ -152,22 +154,36 @@ fn parse(bucket: common::api::buckets::Bucket, sealer: &Sealer) -> Result<Bucket
 
 /// The known buckets that are really `store` under another address: `store` contains one of their backups.
 async fn matching_buckets(api: &Api, store: &BucketStore) -> BTreeSet<u32> {
-    let samples: BTreeMap<u32, String> =
-        api.read(|state| needed_objects(state).into_iter().map(|(number, key)| (number, key.to_owned())).collect());
+    let mut objects: BTreeMap<u32, Vec<String>> = BTreeMap::new();
+    api.read(|state| {
+        for (number, key) in needed_objects(state) {
+            objects.entry(number).or_default().push(key.to_owned());
+        }
+    });
 
     let mut matching = BTreeSet::new();
-    for (number, key) in samples {
-        match store.written(&key).await {
-            Ok(Some(_)) => {
+    for (number, keys) in objects {
+        match has_any(store, &keys).await {
+            Ok(true) => {
                 matching.insert(number);
             }
-            Ok(None) => {}
+            Ok(false) => {}
             Err(error) => {
                 tracing::warn!(bucket = number, %error, "could not check whether the new bucket is a known bucket");
             }
         }
     }
     matching
+}
+
+/// True if a bucket has one of a sample of these objects.
+async fn has_any(store: &BucketStore, keys: &[String]) -> io::Result<bool> {
+    for key in keys.iter().rev().step_by(keys.len().div_ceil(SAMPLES_MAX).max(1)) {
+        if store.written(key).await?.is_some() {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 async fn adopt(api: Arc<Api>, call: Call<(), NoQuery, AdoptRequest>) -> ApiResult<OrderAccepted> {

@@ -22,6 +22,7 @@ use pacemaker_views::certificates::view::problems_of_certificates;
 use pacemaker_views::cluster::outdated;
 use pacemaker_views::data::backups::encryption::advice_on_encryption;
 use pacemaker_views::data::backups::failing::problems_of_backups;
+use pacemaker_views::data::lost_writes::problems_of_losses;
 use pacemaker_views::data::standbys::files::explain::problems_of_file_standbys;
 use pacemaker_views::data::standbys::postgres::explain::problems_of_standbys;
 use pacemaker_views::data::{problems_of_data, risks};
@@ -31,6 +32,7 @@ use pacemaker_views::instances::problems::problems_of_instances;
 use pacemaker_views::isolation::view::isolation_problems;
 use pacemaker_views::managed_servers::programs::problems_of_programs;
 use pacemaker_views::network::firewall;
+use pacemaker_views::notifications::alerts::add_reported_problems;
 use pacemaker_views::notifications::channels::problems_of_channels;
 use pacemaker_views::routes::addresses;
 
@@ -102,9 +104,9 @@ async fn protocol(api: Arc<Api>, _: Call) -> ApiResult<ProtocolView> {
 }
 
 async fn status(api: Arc<Api>, call: Call) -> ApiResult<ClusterStatus> {
-    let mut status = api
+    let (mut status, mut machine_problems) = api
         .members
-        .status()
+        .examine()
         .await
         .ok_or_else(|| Failure::unavailable("not_ready", "The cluster has not been created yet."))?;
 
@@ -119,6 +121,9 @@ async fn status(api: Arc<Api>, call: Call) -> ApiResult<ClusterStatus> {
     };
 
     api.read(|state| {
+        add_reported_problems(state, &reports, &mut machine_problems);
+        status.problems = machine_problems.into_iter().map(|problem| problem.text).collect();
+
         for application in state.applications().values() {
             let condition = condition::condition(state, application);
             if condition.state.is_problem() {
@@ -146,6 +151,7 @@ async fn status(api: Arc<Api>, call: Call) -> ApiResult<ClusterStatus> {
             status.advice.extend_from_slice(&copy_problems);
             problems.extend(copy_problems);
         }
+        problems.extend(problems_of_losses(state, api.replica.now()));
         problems.extend(problems_of_standbys(state));
         problems.extend(problems_of_file_standbys(state, api.replica.now()));
         problems.extend(problems_of_certificates(state, wall_clock()));

@@ -63,7 +63,7 @@ async fn list(api: Arc<Api>, _: Call) -> ApiResult<ClusterBackupsView> {
 }
 
 async fn request_backup(api: Arc<Api>, call: Call<(), NoQuery, ClusterBackupRequest>) -> ApiResult<()> {
-    let ClusterBackupRequest { passphrase, every, with_services, encrypt } = call.body;
+    let ClusterBackupRequest { passphrase, keeps_passphrase, every, with_services, encrypt } = call.body;
     let authority = writer(&api)?.authority;
     api.catch_up().await;
 
@@ -72,13 +72,18 @@ async fn request_backup(api: Arc<Api>, call: Call<(), NoQuery, ClusterBackupRequ
         None => None,
     };
 
+    let saved_key = api.read(|state| state.cluster_backups().key.clone());
+    if keeps_passphrase && key.as_ref().zip(saved_key.as_ref()).is_some_and(|(key, saved)| key.salt != saved.salt) {
+        let reason = "That is not the passphrase of this cluster's backups. To replace it, add `--new-passphrase`.";
+        return Err(Failure::bad_request("passphrase_invalid", reason));
+    }
+
     let (is_new, is_encrypted) = api.read(|state| (is_new_bucket(state), state.buckets().is_encrypted));
     let encrypts_by_default = is_new && key.as_ref().is_some_and(|key| key.age_file.is_some());
     let wants_encryption = encrypt.unwrap_or(is_encrypted || encrypts_by_default);
 
     // The saved lines must continue to work, even if no backup since the upgrade has put their key into the bucket.
     let bucket = api.read(|state| state.buckets().known.get(&state.buckets().current?).cloned());
-    let saved_key = api.read(|state| state.cluster_backups().key.clone());
     if let Some((bucket, saved_key)) = bucket.zip(saved_key)
         && key.is_some()
         && !is_new

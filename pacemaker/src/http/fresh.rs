@@ -8,6 +8,7 @@ use axum::extract::{Request, State};
 use axum::middleware::Next;
 use axum::response::Response;
 use common::api::STALE;
+use common::time::Span;
 use http::{HeaderValue, Method};
 use pacemaker_console::LocalRead;
 
@@ -38,10 +39,22 @@ pub(super) async fn middleware(State(barrier): State<ReadBarrier>, request: Requ
     let confirmed = tokio::time::timeout(LEADER_TIMEOUT, barrier.api.proposer.barrier()).await;
     let mut response = next.run(request).await;
     if !matches!(confirmed, Ok(Ok(()))) {
-        let value = HeaderValue::from_static("no leader confirmed that this is the newest state");
-        response.headers_mut().insert(STALE, value);
+        response.headers_mut().insert(STALE, describe_age(&barrier.api));
     }
     response
+}
+
+/// Says how old this pacemaker's state may be.
+fn describe_age(api: &Api) -> HeaderValue {
+    let node = api.proposer.local_id();
+    let text = match api.members.leaderless_for() {
+        Some(age) => {
+            let age = Span::seconds(age.as_secs().max(1)).rounded();
+            format!("node {node} has had no leader for {age}, so its view may be that old")
+        }
+        None => format!("no leader confirmed that the view of node {node} is the newest"),
+    };
+    HeaderValue::try_from(text).expect("words and numbers are allowed in a header")
 }
 
 fn has_after_param(query: &str) -> bool {

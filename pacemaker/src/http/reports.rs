@@ -5,8 +5,8 @@ use std::sync::Arc;
 use axum::extract::State;
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::post;
-use common::api::DRAINING;
 use common::api::nodes::REPORT;
+use common::api::{CUT_OFF, DRAINING};
 use common::assignment::Report;
 use common::id::is_other_cluster;
 use http::{HeaderValue, StatusCode};
@@ -18,6 +18,7 @@ use crate::http::endpoint::{Route, raw_route};
 use crate::http::error::{ApiResult, Failure};
 use crate::http::extract::{Json, REPORT_MAX_BYTES};
 use crate::http::nodes::missing;
+use crate::leader::ReportReceipt;
 
 pub(crate) fn endpoints() -> Vec<Route> {
     vec![raw_route(&REPORT, post(receive)).body_limit(REPORT_MAX_BYTES)]
@@ -40,7 +41,8 @@ async fn receive(State(api): State<Arc<Api>>, caller: Caller, Json(report): Json
     }
 
     let record = api.read(|state| RecordRouterPorts::if_new(state, node, report.router.as_ref()?));
-    api.leader.report(report).await.map_err(|error| Failure::unavailable("no_leader", error.to_string()))?;
+    let receipt =
+        api.leader.report(report).await.map_err(|error| Failure::unavailable("no_leader", error.to_string()))?;
     if let Some(record) = record
         && let Err(failure) = api.propose(Command::RecordRouterPorts(record)).await
     {
@@ -50,6 +52,9 @@ async fn receive(State(api): State<Arc<Api>>, caller: Caller, Json(report): Json
     let mut answer = StatusCode::NO_CONTENT.into_response();
     if is_draining {
         answer.headers_mut().insert(DRAINING, HeaderValue::from_static("true"));
+    }
+    if receipt == ReportReceipt::RouterCutOff {
+        answer.headers_mut().insert(CUT_OFF, HeaderValue::from_static("true"));
     }
     Ok(answer)
 }

@@ -12,10 +12,10 @@ use crate::http::endpoint::{Route, raw_route};
 use crate::http::{
     account, applications, backup_files, backup_tables, backups, buckets, certificates, changes, clocks, cluster,
     cluster_backups, crons, disks, dns, domains, git, hostnames, imports, isolation, jobs, join, keep, log_drains,
-    log_search, moves, network, nodes, notifications, offers, openapi, packages, plans, problems, proofs, protection,
-    read_only, recovery, registries, rehearsals, replicas, reports, repositories, routes, rules, runs, runtimes,
-    second_factor, services, sessions, settings, ssh_keys, standby, statistics, tokens, upgrades, usage, user_tokens,
-    why, workspaces,
+    log_search, losses, moves, network, nodes, notifications, offers, openapi, packages, plans, problems, proofs,
+    protection, read_only, recovery, registries, rehearsals, replicas, reports, repositories, routes, rules, runs,
+    runtimes, second_factor, services, sessions, settings, ssh_keys, standby, statistics, tokens, upgrades, usage,
+    user_tokens, why, workspaces,
 };
 
 /// All endpoints.
@@ -77,6 +77,7 @@ pub(crate) fn endpoints() -> Vec<Route> {
         recovery::endpoints,
         rehearsals::endpoints,
         standby::endpoints,
+        losses::endpoints,
         settings::endpoints,
         statistics::endpoints,
         changes::endpoints,

@@ -108,7 +108,7 @@ impl ManagedService<'_> {
         }
         let ServerState::Running { address, port } = self.server_state() else { return false };
 
-        let request = SupervisorRequest::Instruct { role: None, predecessor_has_stopped: false };
+        let request = SupervisorRequest::STATUS;
         let password = password(self.sealer, self.owner, &self.service.name);
         call::<ServerStatus>((address, port).into(), &password, &request, RESPONSE_LIMIT).await.is_err()
     }

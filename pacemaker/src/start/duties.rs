@@ -10,7 +10,7 @@ use crate::data::backups::cluster::ScheduledBackups;
 use crate::data::backups::cluster::recent::BackupsAfterChanges;
 use crate::data::{
     Archiver, BackupSchedule, BaseFollowing, CopyGathering, DataDrains, DatabaseChecks, Discards, FileStandbys,
-    JobProgress, OldDataDeletions, Recoveries, ReleaseBackups, Rescues, TestRestores, Upgrades,
+    FollowingServers, JobProgress, OldDataDeletions, Recoveries, ReleaseBackups, Rescues, TestRestores, Upgrades,
 };
 use crate::duties::address_records::AddressRecordDuty;
 use crate::duties::autoscaling::Autoscaling;
@@ -47,7 +47,7 @@ pub(super) fn start_duties(tasks: &mut JoinSet<()>, api: &Arc<Api>, stop: &Cance
     tasks.spawn(boxed(reporting));
     tasks.spawn(boxed(http::note_onsets(Arc::clone(api))));
 
-    let mut duties = Duties { tasks, proposer, replica: &api.replica, shutdown: stop };
+    let mut duties = Duties::new(tasks, proposer, &api.replica, stop);
     crate::duties::health::start(&mut duties, api.examiner());
     let repositories = Repositories::new(proposer, context, &api.one_offs);
 
@@ -92,6 +92,7 @@ pub(super) fn start_duties(tasks: &mut JoinSet<()>, api: &Arc<Api>, stop: &Cance
     duties.start(CrowdedDisks::new(proposer, &api.members, &api.replica));
 
     duties.start(AlertMonitor {
+        term: 0,
         proposer: proposer.clone(),
         sources: Sources {
             image_updates: api.image_updates.clone(),
@@ -116,12 +117,18 @@ fn start_name_duties(api: &Api, duties: &mut Duties<'_>) {
 /// Starts the duties that keep the data of services.
 fn start_data_duties(api: &Api, duties: &mut Duties<'_>) {
     let backups = api.backups();
-    duties.start(Standbys { proposer: api.proposer.clone(), context: api.context.clone(), backups: backups.clone() });
+    duties.start(Standbys {
+        proposer: api.proposer.clone(),
+        context: api.context.clone(),
+        members: api.members.clone(),
+        backups: backups.clone(),
+    });
     duties.start(JobProgress { replica: Arc::clone(&api.replica), logs: api.job_logs.clone() });
     duties.start(FileStandbys(backups.clone()));
     duties.start(Fences { proposer: api.proposer.clone(), leader: api.leader.clone(), context: api.context.clone() });
     duties.start(Rescues(backups.clone()));
     duties.start(DataDrains(backups.clone()));
+    duties.start(FollowingServers(backups.clone()));
     duties.start(Upgrades(backups.clone()));
     duties.start(OldDataDeletions(backups.clone()));
     duties.start(backups.clone());

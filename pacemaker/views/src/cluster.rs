@@ -1,3 +1,7 @@
 //! Views of the cluster as a whole.
 
+pub mod conditions;
+pub mod handover;
+pub mod links;
 pub mod outdated;
+pub mod overload;

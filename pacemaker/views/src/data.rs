@@ -6,6 +6,7 @@
 pub mod archives;
 pub mod backups;
 pub(crate) mod copies;
+pub mod lost_writes;
 pub mod moves;
 pub mod obstacles;
 pub mod restores;

@@ -4,6 +4,7 @@
 //! shows the rules for visitors, and `https` decides which hostnames redirect by default.
 
 pub mod addresses;
+pub mod balancer;
 pub(crate) mod https;
 pub mod rules;
 pub mod table;

@@ -43,7 +43,7 @@ pub fn explain_application(
     lines.extend(applications::describe_expiry(state, application));
     lines.extend(rules::describe_routing(state, application));
     lines.extend(rules::describe_closed_ports(state, application, reports));
-    lines.extend(describe_standbys(state, application));
+    lines.extend(describe_standbys(state, application, reports.now));
 
     if let Some(job) = state.running_job(application) {
         lines.push(job_sentence(job));

@@ -102,7 +102,8 @@ impl BlockFile {
 
 /// The bytes that can be written to the disk of a directory before the node starts to delete anything.
 fn available_bytes(directory: &Path) -> Option<u64> {
-    let fill = DiskFill { used: host::used_bytes(directory)?, free: host::free_bytes(directory)? };
+    let disk = host::disk_space(directory)?;
+    let fill = DiskFill { used: disk.used, free: disk.free };
     let nearly_full = fill.used.saturating_add(fill.free) / 100 * NEARLY_FULL_PERCENT;
     Some(nearly_full.saturating_sub(fill.used).min(fill.spare()))
 }

@@ -32,7 +32,8 @@ pub(crate) fn health(is_ready: bool) -> Response<ResponseBody> {
     } else {
         (
             StatusCode::SERVICE_UNAVAILABLE,
-            "This router has no routing table yet, is being drained, is stopping, or was removed from its cluster.",
+            "This router has no routing table yet, is cut off from instances, is being drained, is stopping, \
+             or was removed from its cluster.",
         )
     };
 

@@ -64,6 +64,7 @@ async fn check(State(disk): State<Arc<DiskRoutes>>) -> Json<DiskCheck> {
     Json(DiskCheck {
         is_slow: tokio::time::timeout(SLOW_WRITE.duration(), write).await.is_err(),
         fill: heart::disk_fill(&disk.data),
+        is_by_inodes: host::disk_space(&disk.data).is_some_and(|space| space.is_by_inodes),
     })
 }
 
@@ -115,7 +116,7 @@ fn measure(data: &Path) -> DiskMeasurement {
         Some((DiskPart::OldLogs(common::id::ApplicationId(application)), bytes))
     }));
 
-    let fill = heart::disk_fill(data);
+    let fill = heart::byte_fill(data);
     let large_entries = large_entries(data, fill.used / LARGE_SHARE, &mut counter);
     counter.add(data);
 

@@ -58,7 +58,7 @@ By naming an authority, you agree to its terms of service.")]
 pub(crate) struct AuthorityArguments {
     /// `letsencrypt`, the URL of another ACME directory, `cluster`, or `none`.
     authority: String,
-    /// The email address for the authority's messages about certificates.
+    /// The contact of the account, which some authorities require. Only `pm notify` warns of certificates that expire.
     #[arg(long, value_name = "ADDRESS")]
     email: Option<String>,
     /// A file with the root certificates of the authority's own server, if they are not publicly trusted.

@@ -14,6 +14,7 @@ mod empty;
 mod end_session;
 mod files;
 mod list;
+mod losses;
 mod moving;
 pub(crate) mod orders;
 mod read_only;
@@ -121,6 +122,10 @@ pub(crate) enum ServiceVerb {
     ///
     /// Without a service, this concerns all of the application that wait for it.
     Takeover(takeover::TakeoverArguments),
+    /// Show the writes that takeovers have lost, and the gaps in archives; bring back lost files.
+    ///
+    /// A loss stays in the status, and the copy with its writes is kept, until you accept it.
+    Losses(losses::LossesArguments),
     /// Let a database or files on this machine serve although the standby and the pacemakers are gone.
     ForcePrimary(ServerArguments),
     /// Restart a managed server, which closes its connections and keeps its data.
@@ -162,6 +167,8 @@ enum ClientTask {
     ImportAfterBackup,
     Url,
     Connect,
+    ListLost,
+    RestoreLost,
 }
 
 pub(crate) async fn run(connection: &Connection, verb: &ServiceVerb) -> CommandResult {
@@ -211,6 +218,7 @@ pub(crate) async fn run(connection: &Connection, verb: &ServiceVerb) -> CommandR
         ServiceVerb::Revoke(target) => read_only::revoke(connection, target).await,
         ServiceVerb::Standby(arguments) => standby::run(connection, arguments).await,
         ServiceVerb::Takeover(arguments) => takeover::run(connection, arguments).await,
+        ServiceVerb::Losses(arguments) => losses::run(connection, arguments).await,
         ServiceVerb::Client(_) | ServiceVerb::ForcePrimary(_) => {
             unreachable!("it needs no connection")
         }

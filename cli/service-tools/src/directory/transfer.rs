@@ -14,8 +14,9 @@ use common::assignment::{REPLACED_FILES, TEMPORARY_COPY, copy_directory, service
 use host::remove_if_present;
 
 use super::kept::{KeptFiles, all_replaced, force_rename, sync};
-use super::moment::{self, StoredCopy};
+use super::moment::{self, Selection, StoredCopy};
 use super::part::Part;
+use super::unchanged::LeftOut;
 use super::{copy_error, replace_error, unpack};
 use crate::error::ToolError;
 use crate::{ClientTask, DataSelector, failed};
@@ -50,7 +51,9 @@ pub(crate) fn run(task: ClientTask, paths: &[PathBuf], selector: &DataSelector) 
                 .filter(|part| part.path().exists());
             parts.extend(earlier_parts);
 
-            moment::send_move(parts, &root, input, output).map_err(copy_error)?;
+            let is_rescue = selector.keep.is_some();
+            let left_out = if is_rescue { LeftOut::read(paths).map_err(copy_error)? } else { LeftOut::default() };
+            moment::send_move(Selection { parts, left_out }, &root, input, output).map_err(copy_error)?;
 
             // The agent must start nothing here from now on. It must remember that even after a power cut, because
             // another machine will soon have the files.
@@ -60,6 +63,7 @@ pub(crate) fn run(task: ClientTask, paths: &[PathBuf], selector: &DataSelector) 
     }
 
     let copy = StoredCopy::open(&root).map_err(copy_error)?;
+    let copy = if selector.keep.is_some() { copy.leaving_half() } else { copy };
     if number != TEMPORARY_COPY {
         return receive(task, &copy, paths, selector);
     }
@@ -101,7 +105,7 @@ fn receive(task: ClientTask, copy: &StoredCopy, paths: &[PathBuf], selector: &Da
             unpack(&tree)?;
             copy.complete_tree().map_err(replace_error)?;
         }
-        _ => copy.receive(io::stdin().lock(), io::stdout()).map_err(copy_error)?,
+        _ => copy.receive(copy.yielding(io::stdin()), io::stdout()).map_err(copy_error)?,
     }
 
     match (task, selector.keep) {

@@ -123,7 +123,7 @@ fn set_up(room: &Room, wanted_bytes: Option<u64>, output: Output) -> CommandResu
     };
     let bytes = choose_size(existing.as_ref().map(fs::Metadata::len), wanted_bytes)?;
     let allocated = existing.as_ref().map_or(0, |image| image.blocks().saturating_mul(BLOCK_BYTES));
-    check_space(heart::disk_fill(&image.with_file_name("")), bytes, allocated)?;
+    check_space(heart::byte_fill(&image.with_file_name("")), bytes, allocated)?;
     check_programs()?;
 
     if existing.is_none() {
@@ -138,7 +138,7 @@ fn set_up(room: &Room, wanted_bytes: Option<u64>, output: Output) -> CommandResu
     allocate(&image, bytes)?;
     mount::grow(room)?;
 
-    let free = heart::disk_fill(&room.path()).free;
+    let free = heart::byte_fill(&room.path()).free;
     let is_permanent = mount::has_systemd();
     output.result(&json!({ "path": room.path(), "bytes": bytes, "free": free, "permanent": is_permanent }), |_| {
         let after_reboot = if is_permanent {

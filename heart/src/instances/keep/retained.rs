@@ -211,8 +211,8 @@ pub(crate) fn prune(directories: &Directories, deleted: &[ApplicationId], missin
     }
 
     let retained_bytes = instances.iter().map(|(_, record)| record.bytes).sum();
-    let disk = host::used_bytes(directories.root()).zip(host::free_bytes(directories.root()));
-    let budget = disk.map_or(retained_bytes, |(used, free)| budget(used, free));
+    let disk = host::disk_space(directories.root());
+    let budget = disk.map_or(retained_bytes, |disk| budget(disk.used, disk.free));
     let budget = budget.min(retained_bytes.checked_sub(missing_bytes).unwrap_or(retained_bytes));
 
     for (directory, record) in beyond_limits(instances, SystemTime::now(), budget) {

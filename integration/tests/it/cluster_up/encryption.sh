@@ -176,7 +176,9 @@ lines_restore_everything() {
 # The new passphrase is not the passphrase of the saved lines.
 encryption_is_turned_on_as_advised() {
     eventually is_advised 'code and data. `pm cluster backup --encrypt` turns'
-    pm cluster backup --encrypt <<<'another passphrase'
+    if pm cluster backup --encrypt <<<'another passphrase' 2>out; then return 1; fi
+    grep -F 'add `--new-passphrase`' out
+    pm cluster backup --encrypt --new-passphrase <<<'another passphrase'
     is_advised 'stay readable in the bucket until about'
 }
 

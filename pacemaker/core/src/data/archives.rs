@@ -19,7 +19,7 @@ use crate::data::backups::plans::backups_mut;
 use crate::data::backups::{self, buckets};
 use crate::limits::{ARCHIVE_FILES_MAX, ARCHIVE_MAX_BYTES, RECOVERY_WINDOW};
 use crate::log_command::{AuditMessage, LogCommand};
-use crate::records::backups::archives::{Archive, Chain, LogHead};
+use crate::records::backups::archives::{Archive, Chain, ChainDamage, LogHead};
 use crate::records::backups::{Backup, BackupLocation, Backups};
 use crate::records::outcome::{Outcome, Rejection};
 use crate::state::State;
@@ -39,7 +39,6 @@ pub struct RecordArchive {
 
 /// A change of an archive.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[expect(clippy::large_enum_variant, reason = "its command boxes it")]
 pub enum ArchiveEvent {
     /// A base backup begins a new chain.
     Base {
@@ -71,10 +70,15 @@ pub enum ArchiveEvent {
     Found(Vec<Chain>),
     /// All chains are dropped, because the service must not have an archive.
     Discarded,
+    /// This file is missing or damaged in its bucket.
+    Damaged(Backup),
 }
 
 impl LogCommand for RecordArchive {
     fn needs(&self) -> Option<Feature> {
+        if matches!(*self.event, ArchiveEvent::Damaged(_)) {
+            return Some(Feature::DamagedArchives);
+        }
         (*self.event == ArchiveEvent::Discarded).then_some(Feature::PreviewsWithoutBackups)
     }
 
@@ -86,7 +90,11 @@ impl LogCommand for RecordArchive {
         let file = match &*self.event {
             ArchiveEvent::Base { chain, .. } => chain.files.first(),
             ArchiveEvent::Log { file, .. } => Some(file),
-            ArchiveEvent::Gap | ArchiveEvent::Ended | ArchiveEvent::Status(_) | ArchiveEvent::Discarded => None,
+            ArchiveEvent::Gap
+            | ArchiveEvent::Ended
+            | ArchiveEvent::Status(_)
+            | ArchiveEvent::Discarded
+            | ArchiveEvent::Damaged(_) => None,
             ArchiveEvent::Indexed(location) => {
                 buckets::record_object(change.state, location);
                 None
@@ -166,6 +174,7 @@ fn record_event(archive: &mut Archive, event: &ArchiveEvent, now: Timestamp) {
         ArchiveEvent::Found(chains) if is_behind(archive, chains) => {
             archive.chains = chains.clone();
             archive.head = None;
+            archive.damage = None;
         }
         ArchiveEvent::Found(_) => {}
         ArchiveEvent::Discarded => {
@@ -173,11 +182,23 @@ fn record_event(archive: &mut Archive, event: &ArchiveEvent, now: Timestamp) {
             archive.head = None;
             archive.gap = None;
             archive.failure = None;
+            archive.damage = None;
         }
+        ArchiveEvent::Damaged(file) => record_damage(archive, file, now),
         ArchiveEvent::Status(failure) => {
             archive.failure = failure.as_deref().map(truncate_message);
         }
     }
+}
+
+/// Ends the newest chain before a lost file. Older chains are never chosen by default, so they need no mark.
+fn record_damage(archive: &mut Archive, file: &Backup, now: Timestamp) {
+    let Some(chain) = archive.chains.last() else { return };
+    let Some(intact_files) = archive.intact_files(chain).iter().position(|listed| listed == file) else { return };
+
+    archive.damage = Some(ChainDamage { chain_since: chain.since(), intact_files });
+    archive.head = None;
+    archive.gap = Some(now);
 }
 
 /// Counts the oldest chains that are too old, or exceed the limits. The newest chain only expires if backups are

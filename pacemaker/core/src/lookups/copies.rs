@@ -45,9 +45,11 @@ pub fn copies_of(state: &State, application: &Application, service: &ServiceName
             ..stored_copy(state, CopyKind::Backup, std::slice::from_ref(backup))
         }
     }));
-    copies.extend(backups.archive.chains.last().map(|chain| DataCopy {
-        is_proven: backups.archive.tested.as_ref().map(|test| test.failure.is_none()),
-        ..stored_copy(state, CopyKind::Archive, &chain.files)
+    let archive = &backups.archive;
+    let intact_files = archive.chains.last().map(|chain| archive.intact_files(chain)).filter(|files| !files.is_empty());
+    copies.extend(intact_files.map(|files| DataCopy {
+        is_proven: archive.tested.as_ref().map(|test| test.failure.is_none()),
+        ..stored_copy(state, CopyKind::Archive, files)
     }));
 
     copies.sort_by_key(|copy| (copy.is_proven == Some(false), copy.at.map(Reverse)));

@@ -7,6 +7,8 @@ use common::id::NodeId;
 use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
+use crate::limits::FOLLOW_INTERVAL;
+
 /// The servers of a database besides its primary, which is on the `data_node` of the server's application.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Replication {
@@ -27,6 +29,9 @@ pub struct Replication {
     pub holds_clients: bool,
     /// The problem that the leader has last seen, in words.
     pub trouble: Option<String>,
+    /// When the standby was last promoted because the application could not reach the primary.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub followed_at: Option<Timestamp>,
 }
 
 /// The progress of a standby.
@@ -45,6 +50,11 @@ impl Replication {
     /// The standby, if it may be promoted.
     pub fn successor(&self) -> Option<NodeId> {
         if self.phase == StandbyPhase::InSync { self.standby } else { None }
+    }
+
+    /// True if the database may switch over to be reachable for its application.
+    pub fn may_follow(&self, now: Timestamp) -> bool {
+        self.followed_at.is_none_or(|at| now.since(at) >= FOLLOW_INTERVAL)
     }
 
     /// The nodes that run a server besides the primary.
@@ -72,6 +82,26 @@ pub struct FileStandby {
     /// The fence that makes this safe. Without it, the live files need no lease.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fence: Option<FileFence>,
+    /// The writes that takeovers have lost, oldest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub losses: Vec<TakeoverLoss>,
+}
+
+/// The writes that one takeover has lost.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TakeoverLoss {
+    /// The former primary, which has these writes.
+    pub node: NodeId,
+    /// The number under which its files are rescued.
+    pub number: u64,
+    /// The time of the standby's copy.
+    pub since: Timestamp,
+    /// The time of the takeover.
+    pub at: Timestamp,
+    /// True once someone has seen this loss, or has ordered the takeover.
+    pub is_accepted: bool,
+    /// Why the files could not be rescued yet, although their machine is back.
+    pub trouble: Option<String>,
 }
 
 /// The pairing of a node that has live files with the node that grants their lease.
@@ -116,6 +146,11 @@ pub struct NodeCopy {
 }
 
 impl FileStandby {
+    /// True if this is the last complete copy.
+    pub fn has_complete(&self, copy: NodeCopy) -> bool {
+        self.complete.is_some_and(|(complete, _)| complete == copy)
+    }
+
     /// The target and the complete copy, which may be the same.
     pub fn copies(&self) -> impl Iterator<Item = NodeCopy> + use<> {
         self.target.into_iter().chain(self.complete.map(|(copy, _)| copy))

@@ -85,6 +85,8 @@ pub enum PeerResponse {
     Refused(String),
     /// The request may or may not have been carried out.
     Unknown(String),
+    /// To [`Request::Report`], instead of `Done`: the node's router lacks instances that another router reaches.
+    RouterCutOff,
 }
 
 /// The status that a pacemaker reports about itself.

@@ -46,6 +46,7 @@ impl Findings<'_> {
     pub(super) fn problems(&self) -> Vec<MachineProblem> {
         let unreachable = |node: &Node| Some(MachineProblem::of(node.id, self.unreachable(node)?));
         let mut problems: Vec<_> = self.nodes.iter().filter_map(unreachable).collect();
+        problems.extend(self.broken_links());
         problems.extend(self.packet_loss());
         for (node, check) in self.checks {
             let texts = self.disk_faults(*node, check).into_iter().chain(self.clock_fault(*node, check));
@@ -64,13 +65,37 @@ impl Findings<'_> {
             .collect()
     }
 
+    /// True if two pacemakers both answer, and neither reaches the other. A closed port would only block one of them.
+    fn is_link_broken(&self, first: NodeId, second: NodeId) -> bool {
+        self.observers(first).contains(&second) && self.observers(second).contains(&first)
+    }
+
+    /// One message for each pair of pacemakers whose link is broken.
+    fn broken_links(&self) -> Vec<MachineProblem> {
+        let members = self.status.members.iter().map(|member| member.node);
+        members
+            .flat_map(|first| self.observers(first).into_iter().map(move |second| (first, second)))
+            .filter(|(first, second)| first < second && self.is_link_broken(*first, *second))
+            .map(|(first, second)| {
+                let text = format!(
+                    "The machines of {} and {} cannot reach each other, although both run: \
+                     check the network and the firewalls between them.",
+                    self.name(first),
+                    self.name(second)
+                );
+                MachineProblem::of(first, text)
+            })
+            .collect()
+    }
+
     /// The message for a node whose API cannot be reached. There is none for a node that is down, which is reported as
     /// such, or whose clock is wrong, which explains refused connections by itself.
     fn unreachable(&self, node: &Node) -> Option<String> {
         let is_up = matches!(node.state, NodeState::Active | NodeState::Draining);
         let check = self.checks.get(&node.id);
         let has_wrong_clock = check.is_some_and(|check| self.clock_fault(node.id, check).is_some());
-        let observers: Vec<String> = self.observers(node.id).into_iter().map(|observer| self.name(observer)).collect();
+        let observers = self.observers(node.id).into_iter().filter(|observer| !self.is_link_broken(node.id, *observer));
+        let observers: Vec<String> = observers.map(|observer| self.name(observer)).collect();
         if !is_up || has_wrong_clock || observers.is_empty() {
             return None;
         }
@@ -123,13 +148,19 @@ impl Findings<'_> {
             ));
         }
 
-        if let Some(usage) = check.disk.map(|disk| disk.fill)
-            && usage.percent() >= FULL_PERCENT
-            && usage.free < AMPLE_BYTES
+        if let Some(disk) = check.disk
+            && disk.fill.percent() >= FULL_PERCENT
+            && disk.fill.free < AMPLE_BYTES
         {
-            let percent = usage.percent();
-            faults
-                .push(format!("The disk of {name} is {percent} % full: `pm cluster disk` shows what takes the space."));
+            let percent = disk.fill.percent();
+            faults.push(if disk.is_by_inodes {
+                format!(
+                    "The disk of {name} has used {percent} % of its inodes, and cannot create files without them: \
+                     `du --inodes -x /var | sort -n | tail` there shows the directories with the most files."
+                )
+            } else {
+                format!("The disk of {name} is {percent} % full: `pm cluster disk` shows what takes the space.")
+            });
         }
 
         faults

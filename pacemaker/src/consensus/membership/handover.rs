@@ -1,4 +1,4 @@
-//! A leader that most pacemakers cannot reach hands over to one that they can.
+//! A leader with broken links hands over to a pacemaker with better links.
 //!
 //! Behind a firewall, or at an address that the others do not know, a leader still sends its heartbeats, so no follower
 //! holds an election. But no report and no change reaches it. So it asks the followers whom they can reach.
@@ -6,6 +6,9 @@
 //! Afterwards, the new leader cannot reach the old leader either, so the old leader's state stays behind. The same
 //! holds for any follower behind a firewall. Such a pacemaker refuses requests, so that its clients, including its own
 //! heart and router, use another pacemaker.
+//!
+//! A leader that has lost its link to only one pacemaker hands over too. Only a third pacemaker can see both ends of
+//! that link, and keep each database where its application reaches it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::replace;
@@ -13,7 +16,9 @@ use std::time::Duration;
 
 use common::id::NodeId;
 use pacemaker_raft::peer::{Group, MemberStatus};
+use pacemaker_views::cluster::handover::{Successor, choose_successor};
 use tokio::sync::Notify;
+use tokio::time::Instant;
 
 use super::Members;
 
@@ -23,9 +28,9 @@ const UNREACHABLE_AFTER: Duration = Duration::from_secs(2);
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// A former leader lets the others stand first in elections for this long: enough to find and fix the cause.
 const ELECTION_HOLDOFF: Duration = Duration::from_secs(30 * 60);
-
-/// For each member that has answered, the members that it cannot reach.
-type UnreachablePeers = BTreeMap<u64, BTreeSet<u64>>;
+/// A leader hands over because of one broken link once that has lasted this long. The pacemakers notice the death and
+/// the return of a machine at different moments, and neither should cause an election.
+const BROKEN_LINK_AFTER: Duration = Duration::from_secs(3);
 
 impl Members {
     /// The members that this pacemaker has not reached for a while.
@@ -38,6 +43,25 @@ impl Members {
     /// The leader that cannot reach this pacemaker, if there is one.
     pub(crate) fn cut_off_leader(&self) -> Option<NodeId> {
         *self.unheard_leader.borrow()
+    }
+
+    /// For how long this pacemaker has had no leader. None if it has one, or has had none since its start.
+    pub(crate) fn leaderless_for(&self) -> Option<Duration> {
+        let seen = (*self.leader_seen.borrow())?;
+        (!self.proposer.has_leader()).then(|| seen.elapsed())
+    }
+
+    /// True if this leader is about to hand over, so that its successor should decide about failovers.
+    pub(crate) async fn expects_handover(&self) -> bool {
+        let unreachable = self.unreachable();
+        if unreachable.is_empty() {
+            return false;
+        }
+
+        let group = self.proposer.group();
+        let mut reachable = group.clone();
+        reachable.members.retain(|member| !unreachable.contains(&member.number));
+        self.better_leader(&group, self.query_all(&reachable, CHECK_INTERVAL).await).is_some()
     }
 
     /// Compares which peers the members can reach. If this pacemaker is cut off, it hands over or refuses requests.
@@ -57,7 +81,7 @@ impl Members {
     async fn check_links(&self, handed_over: &Notify) {
         let mut ticker = host::ticker(CHECK_INTERVAL);
         // Each finding must be made twice, because a member that was stalled has not heard from any other.
-        let mut had_successor = false;
+        let mut has_successor_since = None;
         let mut was_cut_off = false;
 
         loop {
@@ -70,24 +94,48 @@ impl Members {
                 continue;
             }
 
+            if self.proposer.has_leader() {
+                self.leader_seen.send_replace(Some(Instant::now()));
+            }
+
             let statuses = self.query_all(&group, CHECK_INTERVAL).await;
             let cut_off = find_cut_off_leader(&group, &statuses);
             let is_cut_off_confirmed = replace(&mut was_cut_off, cut_off.is_some());
             self.record_cut_off(if is_cut_off_confirmed { cut_off } else { None });
 
             let successor = if cut_off.is_none() { self.better_leader(&group, statuses) } else { None };
-            let is_successor_confirmed = replace(&mut had_successor, successor.is_some());
-            if is_successor_confirmed && let Some(successor) = successor {
+            let previous_finding = has_successor_since.take();
+            let Some(successor) = successor else { continue };
+
+            let since = previous_finding.unwrap_or_else(Instant::now);
+            if previous_finding.is_some() && self.hand_over(successor, since).await {
+                handed_over.notify_one();
+            } else {
+                has_successor_since = Some(since);
+            }
+        }
+    }
+
+    /// Hands over, unless the reason is too new. Returns true if it has.
+    async fn hand_over(&self, successor: Successor, found_at: Instant) -> bool {
+        let successor = match successor {
+            Successor::ForMajority(successor) => {
                 tracing::error!(
                     successor,
                     "most pacemakers cannot reach this leader, so it hands over: \
                      check this machine's firewall, and `advertise`"
                 );
-                self.proposer.step_down_for(successor).await;
-                handed_over.notify_one();
-                had_successor = false;
+                successor
             }
-        }
+            Successor::AcrossLink(successor) if found_at.elapsed() >= BROKEN_LINK_AFTER => {
+                tracing::warn!(successor, "another pacemaker reaches a member that this leader cannot: handing over");
+                successor
+            }
+            Successor::AcrossLink(_) => return false,
+        };
+
+        self.proposer.step_down_for(successor).await;
+        true
     }
 
     fn record_cut_off(&self, leader: Option<NodeId>) {
@@ -102,10 +150,11 @@ impl Members {
         }
     }
 
-    fn better_leader(&self, group: &Group, statuses: BTreeMap<u64, MemberStatus>) -> Option<u64> {
+    fn better_leader(&self, group: &Group, statuses: BTreeMap<u64, MemberStatus>) -> Option<Successor> {
         let unreachable = statuses.into_iter().map(|(member, status)| (member, status.unreached.unwrap_or_default()));
         let ready = group.successors().filter(|member| self.has_caught_up(group, member));
-        choose_successor(group.own, &group.voters(), &unreachable.collect(), ready.map(|member| member.number))
+        let candidates: Vec<u64> = ready.map(|member| member.number).collect();
+        choose_successor(group.own, &group.voters(), &unreachable.collect(), &candidates)
     }
 }
 
@@ -115,45 +164,4 @@ fn find_cut_off_leader(group: &Group, statuses: &BTreeMap<u64, MemberStatus>) ->
         let is_leader = status.leads_in.is_some_and(|term| term >= group.term);
         (is_leader && status.unreached.as_ref()?.contains(&group.own)).then_some(NodeId(*member))
     })
-}
-
-/// The first candidate that is connected with a majority in both directions, if the leader is not.
-fn choose_successor(
-    leader: u64,
-    voters: &BTreeSet<u64>,
-    unreachable: &UnreachablePeers,
-    mut candidates: impl Iterator<Item = u64>,
-) -> Option<u64> {
-    let reaches = |from: u64, to: u64| unreachable.get(&from).is_some_and(|peers| !peers.contains(&to));
-    let is_connected = |member: u64| {
-        let others = voters.iter().filter(|other| reaches(**other, member) && reaches(member, **other));
-        others.count() * 2 > voters.len()
-    };
-
-    let has_complaint = unreachable.values().any(|peers| peers.contains(&leader));
-    if !has_complaint || is_connected(leader) {
-        return None;
-    }
-
-    candidates.find(|candidate| is_connected(*candidate))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// The successor of member 1 in a group of three.
-    fn successor_if(unreachable: &[(u64, &[u64])]) -> Option<u64> {
-        let unreachable = unreachable.iter().map(|(member, peers)| (*member, peers.iter().copied().collect()));
-        choose_successor(1, &[1, 2, 3].into(), &unreachable.collect(), [2, 3].into_iter())
-    }
-
-    #[test]
-    fn a_leader_hands_over_only_to_a_member_that_can_do_better() {
-        assert_eq!(successor_if(&[(1, &[]), (2, &[1]), (3, &[1])]), Some(2));
-        assert_eq!(successor_if(&[(1, &[]), (2, &[1]), (3, &[])]), None, "a majority reaches it");
-        assert_eq!(successor_if(&[(1, &[])]), None, "no follower answered");
-        assert_eq!(successor_if(&[(1, &[3]), (2, &[1, 3])]), None, "2 would get no vote");
-        assert_eq!(successor_if(&[(1, &[]), (2, &[1, 3]), (3, &[1, 2])]), None, "all have a firewall");
-    }
 }

@@ -12,7 +12,7 @@ use common::node::{Node, NodeState, Role};
 use common::protocol::ProtocolVersion;
 use common::size::ByteSize;
 use common::time::{Span, Timestamp};
-use host::{free_bytes, used_bytes};
+use host::{disk_space, free_bytes};
 use node::tls::{Tls, wall_clock};
 use pacemaker_client::Comparison;
 use pacemaker_core::State;
@@ -48,14 +48,7 @@ const LAG_THRESHOLD: u64 = 1_000;
 const EXPIRY_WARNING: Span = Span::seconds(2 * 3600);
 
 impl Members {
-    /// The group, with the status that every member reports, and everything that is wrong with machines.
-    pub(crate) async fn status(&self) -> Option<ClusterStatus> {
-        let (mut status, problems) = self.examine().await?;
-        status.problems = problems.into_iter().map(|problem| problem.text).collect();
-        Some(status)
-    }
-
-    /// Like `status`, but returns the problems separately, each with its machine.
+    /// The group with the status that every member reports, and everything that is wrong with machines.
     pub(crate) async fn examine(&self) -> Option<(ClusterStatus, Vec<MachineProblem>)> {
         let local = self.proposer.group();
         let cluster_id = self.replica.read(|state| state.cluster().map(|cluster| cluster.id.to_owned()))?;
@@ -220,7 +213,7 @@ impl Members {
     /// The status of this pacemaker.
     pub(crate) fn local_status(&self) -> MemberStatus {
         let packages = self.source.data_dir.join("packages");
-        let usage = used_bytes(&packages).zip(free_bytes(&packages));
+        let disk = disk_space(&packages).unwrap_or_default();
 
         MemberStatus {
             applied: self.replica.applied(),
@@ -231,7 +224,7 @@ impl Members {
             differing_clocks: self.clocks.skewed(),
             leads_in: self.term_with_quorum(),
             unreached: Some(self.unreachable()),
-            packages_disk: usage.map_or_else(DiskFill::default, |(used, free)| DiskFill { used, free }),
+            packages_disk: DiskFill { used: disk.used, free: disk.free },
             behind_ms: Some(0),
             bug: host::bugs::recent(),
         }

@@ -1,25 +1,29 @@
 //! Adds the log of a server to the newest chain of its archive, and stores and reads the files of chains.
 
+use std::future::ready;
 use std::io;
 use std::sync::Arc;
 
 use common::api::backups::BackupReason;
 use common::id::{ApplicationId, ServiceName};
+use common::protocol::Feature;
 use common::time::Timestamp;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use pacemaker_core::State;
 use pacemaker_core::command::{Command, RecordArchive, RecordBackup};
 use pacemaker_core::data::archives::ArchiveEvent;
+use pacemaker_core::data::backups::nightly;
 use pacemaker_core::data::jobs::DueOrder;
 use pacemaker_core::lookups::copies;
-use pacemaker_core::records::backups::Backup;
 use pacemaker_core::records::backups::archives::{Archive, Chain, LogHead, unpacked_log_bytes};
 use pacemaker_core::records::backups::orders::{BackupOrder, OrderKind};
+use pacemaker_core::records::backups::{Backup, BackupLocation};
 use pacemaker_core::records::services::ServiceReference;
 use pacemaker_views::data::archives::plans::{archived_bytes, files_to_merge, is_full};
 use pacemaker_views::data::backups::nightly::NO_SPACE;
 
 use crate::data::BackupRunner;
+use crate::data::bucket::is_lost;
 use crate::data::gzip::compress;
 use crate::services::{Content, LogState, ServiceError, Transfer, WalReader};
 
@@ -189,10 +193,34 @@ impl BackupRunner {
             let in_use = Arc::clone(&in_use);
             async move {
                 let _in_use = in_use;
-                runner.read(&file).await
+                let bytes = stream::once(ready(runner.read(&file).await)).try_flatten();
+                bytes.or_else(move |error| {
+                    let runner = runner.clone();
+                    let file = file.clone();
+                    async move {
+                        runner.record_if_lost(file, &error).await;
+                        Err(error)
+                    }
+                })
             }
         });
-        contents.try_flatten().boxed()
+        contents.flatten().boxed()
+    }
+
+    /// Ends a chain before a file that its bucket has lost, so that the next recovery stops there, and a new chain begins.
+    async fn record_if_lost(&self, file: Backup, error: &io::Error) {
+        if !is_lost(error) || !matches!(file.place, BackupLocation::Bucket { .. }) {
+            return;
+        }
+
+        let key = self.context.read(|state| {
+            let (application, service, _) = nightly::all_backups(state)
+                .find(|(.., backups)| backups.archive.files().any(|listed| *listed == file))?;
+            state.supports(Feature::DamagedArchives).then(|| (application.id, service.clone()))
+        });
+        if let Some(key) = key {
+            self.propose_or_log(archive_command(&key, ArchiveEvent::Damaged(file))).await;
+        }
     }
 
     /// Stores bytes where backups are kept.

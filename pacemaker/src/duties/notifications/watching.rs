@@ -56,6 +56,8 @@ pub(crate) struct Sources {
 pub(crate) struct AlertMonitor {
     pub(crate) proposer: Proposer,
     pub(crate) sources: Sources,
+    /// The term in which this pacemaker leads.
+    pub(crate) term: u64,
 }
 
 /// The leader's memory between two looks.
@@ -88,6 +90,10 @@ impl Duty for AlertMonitor {
     type Key = ();
     type Task = MonitorState;
 
+    fn begin(&mut self, term: u64) {
+        self.term = term;
+    }
+
     fn due(&mut self, state: &State) -> Vec<((), MonitorState)> {
         let has_channels = state.channels().next().is_some();
         if has_channels { vec![((), MonitorState::default())] } else { Vec::new() }
@@ -102,7 +108,8 @@ impl Duty for AlertMonitor {
         self.sources.refresh(monitor).await;
         let record = replica.read(|state| monitor.track_changes(state, Instant::now()));
         if record != RecordIncidents::default() {
-            let recorded = self.proposer.propose(Command::RecordIncidents(record)).await;
+            // What a leader saw while it was cut off must not reach the log through its successor.
+            let recorded = self.proposer.propose_as_leader(self.term, Command::RecordIncidents(record)).await;
             if !matches!(recorded, Ok(Ok(_))) {
                 tracing::debug!(?recorded, "could not record problems for notifications: trying again");
             }
@@ -195,13 +202,16 @@ impl Sources {
             return Vec::new();
         }
 
-        let problems = self.members.examine().await.map(|(_, problems)| problems);
+        let mut problems = self.members.examine().await.map(|(_, problems)| problems).unwrap_or_default();
         // This fails only if the leadership is lost, which also ends this duty.
         let reports = self.leader.local_reports().await.ok();
         let now = self.replica.now();
 
         self.replica.read(|state| {
-            let mut alerts = alerts::machine_alerts(state, &problems.unwrap_or_default());
+            if let Some(reports) = &reports {
+                alerts::add_reported_problems(state, reports, &mut problems);
+            }
+            let mut alerts = alerts::machine_alerts(state, &problems);
             alerts.extend(reports.and_then(|reports| reminder::outdated_alert(state, &reports, now)));
             alerts
         })

@@ -76,8 +76,9 @@ mod tests {
             return (StatusCode::MOVED_PERMANENTLY, [(REGION_HEADER, "eu-central-1")]).into_response();
         }
 
+        // Google's store has no bulk deletions (Y13).
         if *method == Method::POST {
-            return "<DeleteResult><Deleted><Key>paasmaker-was-here</Key></Deleted></DeleteResult>".into_response();
+            return StatusCode::NOT_IMPLEMENTED.into_response();
         }
         ([("etag", "\"1\""), ("last-modified", "Fri, 01 Jan 2027 00:00:00 GMT")], "?").into_response()
     }

@@ -5,7 +5,8 @@
 use common::api::comparison::CONFIRMS_HEADER;
 use common::api::logs::LOG_TIMES;
 use common::api::{
-    DRAINING, IDEMPOTENCY_KEY, LOG_END, LOG_OFFSET, RequestHeader, STALE, UPLOAD_LENGTH, UPLOAD_OFFSET, VersionAction,
+    CUT_OFF, DRAINING, IDEMPOTENCY_KEY, LOG_END, LOG_OFFSET, RequestHeader, STALE, UPLOAD_LENGTH, UPLOAD_OFFSET,
+    VersionAction,
 };
 use common::digest::Digest;
 use common::id::{
@@ -132,6 +133,10 @@ pub(super) fn describe_header(name: &str) -> Value {
             ("Present if the answer may lack the latest changes, because there is no leader; says so in words.", text())
         }
         DRAINING => ("`true` while an administrator drains the node; otherwise missing.", json!({ "type": "boolean" })),
+        CUT_OFF => (
+            "`true` while the node's router cannot reach instances that another router reaches; otherwise missing.",
+            json!({ "type": "boolean" }),
+        ),
         "range" => ("`bytes=N-`: from byte N to the end.", text()),
         "content-range" => ("`bytes N-LAST/SIZE`.", text()),
         "retry-after" => ("With a status of 503: the seconds after which to try again.", number()),

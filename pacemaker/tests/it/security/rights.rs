@@ -156,6 +156,8 @@ pub(super) const PERMISSIONS: &[(&str, &str, Permission)] = &[
     ("post", standby::TAKE_OVER.path, User(Operator)),
     ("get", application_problems::OF_APPLICATION.path, User(Viewer)),
     ("get", application_problems::OF_ALL.path, Anywhere(Viewer)),
+    ("get", common::api::losses::LIST_LOSSES.path, User(Viewer)),
+    ("post", common::api::losses::ACCEPT_LOSSES.path, User(Developer)),
     ("get", standby::ACTIVITY.path, User(Developer)),
     ("delete", standby::END_SESSION.path, User(Developer)),
     ("post", upgrades::UPGRADE.path, User(Operator)),

@@ -9,6 +9,7 @@ use pacemaker_core::records::instances::{Instance, Unreachable};
 
 use crate::instances::is_exclusive;
 use crate::plan_builder::reachability::Reachability;
+use crate::routes::balancer::cut_off_routers;
 
 /// The most instances that are listed for one node. `pm status` has the others.
 const INSTANCES_NAMED_MAX: usize = 5;
@@ -32,6 +33,14 @@ pub fn describe_network_faults(state: &State, reports: &NodeReports) -> Vec<Stri
         )
     });
 
+    let left_out = cut_off_routers(state, reports).into_iter().map(|router| {
+        format!(
+            "The router of {} answers 503 at `/healthz` until it reaches all applications again, \
+             so that load balancers use the others.",
+            state.describe_node(router)
+        )
+    });
+
     faults
         .into_iter()
         .map(|((node, from), instances)| {
@@ -44,6 +53,7 @@ pub fn describe_network_faults(state: &State, reports: &NodeReports) -> Vec<Stri
             )
         })
         .chain(cut_off)
+        .chain(left_out)
         .collect()
 }
 

@@ -9,6 +9,7 @@ use common::node::NodeState;
 use common::time::{Span, Timestamp};
 use pacemaker_core::State;
 use pacemaker_core::certificates::hostnames;
+use pacemaker_core::node_reports::NodeReports;
 use pacemaker_core::notifications::alert::{Alert, TITLE_BYTES};
 use pacemaker_core::protection::approvals;
 use pacemaker_core::records::applications::Application;
@@ -19,11 +20,14 @@ use pacemaker_core::text::truncate;
 
 use crate::applications::{self, holes};
 use crate::certificates::view::expiring_certificates;
+use crate::cluster::links::link_problems;
+use crate::cluster::overload::overload_problems;
 use crate::crons::views::last_failure_message;
 use crate::data::backups::cluster::problem_of_cluster_backups;
 use crate::data::backups::failing::{describe_failing_backup, failing_backups};
 use crate::data::backups::limit::large_backups;
 use crate::data::backups::proofs::missing_scheduled_proof;
+use crate::data::lost_writes::loss_alerts;
 use crate::data::standbys::files::explain::file_standby_problem;
 use crate::definition::rollbacks::{describe_auto_rollback, held_rollback, rolled_back_release};
 use crate::health::condition;
@@ -82,6 +86,7 @@ pub fn alerts(state: &State, now: Timestamp) -> Vec<Alert> {
         alerts.extend(unconfirmed_rollback(state, application));
         alerts.extend(failed_canary(state, application));
         alerts.extend(failing_archives(state, application));
+        alerts.extend(loss_alerts(state, application, now));
         alerts.extend(backups_near_limit(state, application));
         alerts.extend(unproven_recovery(state, application, now));
 
@@ -99,7 +104,7 @@ pub fn alerts(state: &State, now: Timestamp) -> Vec<Alert> {
     alerts.extend(problem_of_address_records(state).map(|problem| {
         Alert::new(Scope::Cluster, "address-records".to_owned(), "The cluster's DNS records are out of date", &problem)
     }));
-    alerts.extend(problem_of_cluster_backups(state).map(|problem| {
+    alerts.extend(problem_of_cluster_backups(state, now).map(|problem| {
         Alert::new(Scope::Cluster, "cluster-backup".to_owned(), "The backup of the cluster failed", &problem)
     }));
 
@@ -124,6 +129,14 @@ fn waiting_requests(state: &State, now: Timestamp) -> impl Iterator<Item = Alert
             Alert::new(*scope, format!("approval/{}", view.number), &title, &text).at(view.created)
         },
     )
+}
+
+/// Adds the problems of machines that only the reports of hearts show: broken links, and overloads.
+pub fn add_reported_problems(state: &State, reports: &NodeReports, problems: &mut Vec<MachineProblem>) {
+    let links = link_problems(state, reports, problems);
+    // An overload explains the other problems of its machine, so it comes first.
+    problems.splice(..0, overload_problems(state, reports));
+    problems.extend(links);
 }
 
 /// One alert for each machine that has problems. A dead machine has several problems, and also explains the

@@ -8,6 +8,7 @@ use common::node::Role;
 use pacemaker_core::State;
 use pacemaker_core::records::repositories::BRANCH;
 
+use crate::data::lost_writes::{TAKEOVER_CAUSE, is_being_taken_over};
 use crate::notifications::alerts::is_deployment;
 use crate::notifications::held::last_fetch;
 use crate::notifications::reminder::OUTDATED_CAUSE;
@@ -41,6 +42,7 @@ pub fn is_undecided(state: &State, cause: &str, served: &BTreeSet<ApplicationId>
             held_commit(state, application.id).is_some()
                 || repository.is_some_and(|repository| repository.wanted.contains_key(&BRANCH))
         }
+        TAKEOVER_CAUSE => is_being_taken_over(state, application),
         // The next attempt is under way.
         "preview-data" => application.preview_records.attempt.as_ref().is_some_and(|attempt| attempt.failure.is_none()),
         // A dead router counts no errors.

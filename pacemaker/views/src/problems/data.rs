@@ -2,6 +2,7 @@
 
 use common::api::application_problems::{ApplicationProblem, ProblemKind, ProblemSeverity, RemedyAction};
 use common::api::data_copies::DataCopy;
+use common::api::losses::LossKind;
 use common::api::services::FailingBackup;
 use common::id::ServiceName;
 use pacemaker_core::State;
@@ -13,6 +14,7 @@ use super::Subject;
 use crate::data::backups::failing::{CORRECT_THE_CAUSE, failing_backups, has_failed_test, short_reason};
 use crate::data::backups::limit::{LargeBackup, large_backups};
 use crate::data::backups::proofs::missing_scheduled_proof;
+use crate::data::lost_writes::{describe_all, unaccepted_losses};
 use crate::data::restores::dropped;
 use crate::data::risks::risk_of;
 use crate::health::condition::dead_databases;
@@ -37,6 +39,7 @@ pub(super) fn problems(subject: Subject<'_>) -> Vec<ApplicationProblem> {
         problems.push(large_backup(subject, &backup));
     }
     problems.extend(unproven_recovery(subject));
+    problems.extend(lost_data(subject));
 
     problems
 }
@@ -150,5 +153,19 @@ fn unproven_recovery(subject: Subject<'_>) -> Option<ApplicationProblem> {
         at: Some(missing.at),
         remedies: subject.remedies(missing.job.map(|job| RemedyAction::ShowJob { job })),
         ..subject.problem(ProblemKind::UnprovenRecovery, ProblemSeverity::Incident, missing.summary.to_owned())
+    })
+}
+
+fn lost_data(subject: Subject<'_>) -> Option<ApplicationProblem> {
+    let losses = unaccepted_losses(subject.state, subject.application, subject.observed.now);
+    let until = losses.last()?.at;
+
+    let has_takeover = losses.iter().any(|loss| loss.kind == LossKind::Takeover);
+    let summary = if has_takeover { "a takeover has lost writes" } else { "some times can no longer be recovered" };
+    Some(ApplicationProblem {
+        detail: describe_all(&losses),
+        at: Some(until),
+        remedies: subject.remedies([RemedyAction::ShowLosses, RemedyAction::AcceptLosses { until }]),
+        ..subject.problem(ProblemKind::LostData, ProblemSeverity::Incident, summary.to_owned())
     })
 }

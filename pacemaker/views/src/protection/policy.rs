@@ -64,6 +64,7 @@ const POLICIES: &[(Policy, &[(&str, &str)])] = &[
         git [RECEIVE]
         imports [ABANDON]
         jobs [ABORT SET_FINDINGS]
+        losses [ACCEPT_LOSSES]
         moves [START REBALANCE]
         nodes [DRAIN UNDRAIN STOP_WORKERS]
         notifications [TEST HEARTBEAT SET_HEARTBEAT]

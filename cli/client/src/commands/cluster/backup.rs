@@ -25,6 +25,7 @@ pub(super) use self::lines::RestoreLines;
 use crate::commands::login::Secrets;
 use crate::commands::service::write_out;
 use crate::connection::Connection;
+use crate::connection::format_7::checks_passphrases;
 use crate::error::{CommandError, CommandResult, code};
 use crate::terminal::output::{ago, table};
 use crate::terminal::value::{self, STANDARD_STREAM, Time};
@@ -197,12 +198,13 @@ async fn back_up_to_bucket(connection: &Connection, arguments: &BackupArguments)
         connection.inform(if needs_new_passphrase {
             "Choose a passphrase, and keep it outside the cluster: a restore is impossible without it."
         } else {
-            "Enter the passphrase of your saved lines, or choose a new one."
+            "Enter the passphrase of your saved lines."
         });
         Secrets::new(ACTION).ask_new("Passphrase")
     };
     let mut request = ClusterBackupRequest {
         passphrase: should_prompt.then(prompt).transpose()?,
+        keeps_passphrase: should_prompt && !needs_new_passphrase && checks_passphrases(connection, ACTION).await?,
         every: arguments.every,
         with_services: false,
         encrypt,

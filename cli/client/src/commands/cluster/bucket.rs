@@ -101,6 +101,7 @@ async fn use_bucket(
     };
 
     let request = ClusterBackupRequest {
+        keeps_passphrase: false,
         passphrase: Some(passphrase.clone()),
         every: view.every.or(Some(DEFAULT_BACKUP_INTERVAL)),
         with_services: true,

@@ -6,7 +6,9 @@ use std::io;
 use std::os::unix::fs::{FileExt as _, PermissionsExt as _, lchown, symlink};
 use std::path::{Component, Path, PathBuf};
 
+use common::api::disks::{DiskFill, LOW_FREE_BYTES};
 use common::assignment::DISK_RESERVE_BYTES;
+use common::size::ByteSize;
 use rustix::fs::{
     AtFlags, CWD, FallocateFlags, FileType, Mode, Timespec, Timestamps, XattrFlags, fallocate, lsetxattr, mknodat,
     utimensat,
@@ -130,13 +132,28 @@ impl Assembly {
     }
 }
 
+/// The bytes that copies may take on the disk of a directory. They leave enough for the databases on that disk.
+pub(super) fn room_in(directory: &Path) -> u64 {
+    let Some((disk, free)) = host::byte_space(directory).zip(host::free_bytes(directory)) else {
+        return u64::MAX;
+    };
+    let margin = DiskFill { used: disk.used, free: disk.free }.margin();
+    free.saturating_sub(margin.clamp(DISK_RESERVE_BYTES, LOW_FREE_BYTES))
+}
+
 /// Fails unless the disk of a directory can take this many bytes, and still has its reserve.
-pub(super) fn check_room(directory: &Path, bytes: u64) -> io::Result<()> {
-    let free = host::free_bytes(directory).unwrap_or(u64::MAX);
-    if free.saturating_sub(bytes) > DISK_RESERVE_BYTES {
+pub(in crate::directory) fn check_room(directory: &Path, bytes: u64) -> io::Result<()> {
+    check_fits(bytes, room_in(directory))
+}
+
+pub(super) fn check_fits(bytes: u64, room: u64) -> io::Result<()> {
+    if bytes < room {
         return Ok(());
     }
-    let reason = "the disk of the machine that receives them is too full";
+
+    let sizes = format!(": they need {}, and it can spare {}", ByteSize(bytes), ByteSize(room));
+    let sizes = if bytes > 0 { sizes.as_str() } else { "" };
+    let reason = format!("the disk of the machine that receives them is too full{sizes}");
     Err(io::Error::new(io::ErrorKind::StorageFull, reason))
 }
 

@@ -7,18 +7,23 @@
 //! tree.partial       the copy is getting its names
 //! tree               the copy with its names, whose directories are becoming the live ones
 //! installed          was `tree` until all of them were live
+//! full               the disk was too full for the last changes
+//! wanted             another process waits for the lock
 //! ```
 //! If a process is killed, these names tell the next process where to continue.
 
 use std::collections::{BTreeMap, HashSet};
-use std::fs::{self, File};
+use std::fs::{self, File, TryLockError};
 use std::io::{self, BufRead, BufReader, BufWriter, Read, Write};
+use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
-use host::remove_if_present;
+use host::{remove_file_if_present, remove_if_present};
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
-use super::assembly::{Assembly, check_room};
-use super::stream::{CopyHead, Message, new_id, read, replace_file, write, write_block};
+use super::assembly::{Assembly, check_fits, check_room, room_in};
+use super::stream::{CopyHead, Greeting, Message, new_id, read, replace_file, write, write_block};
 use super::{BLOCK_BYTES, Entry};
 use crate::directory::kept::sync;
 
@@ -31,23 +36,73 @@ const TREE_DIRECTORY: &str = "tree";
 const INSTALLED_DIRECTORY: &str = "installed";
 /// The ID of the copy in `tree` or `installed`.
 const TREE_ID: &str = "tree.id";
+const FULL_MARKER: &str = "full";
+const WANTED_MARKER: &str = "wanted";
+/// The time between two attempts to get the lock, and the silence after which a receiver gives the lock up.
+const LOCK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A received copy, locked for one process at a time.
 pub(in crate::directory) struct StoredCopy {
     root: PathBuf,
     directory: File,
+    /// The copy may take the room on the disk divided by this number.
+    room_divisor: u64,
+}
+
+/// The input of a receiver. It fails if it is silent while another process waits for the copy, because its leader is
+/// probably lost. The connection would only time out after half a minute.
+struct YieldingInput<F> {
+    input: F,
+    marker: PathBuf,
+}
+
+impl<F: AsFd> Read for YieldingInput<F> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let timeout = Timespec::try_from(LOCK_INTERVAL).map_err(io::Error::other)?;
+        while poll(&mut [PollFd::new(&self.input, PollFlags::IN)], Some(&timeout))? == 0 {
+            if self.marker.exists() {
+                return Err(io::Error::other("another task has taken over the copy"));
+            }
+        }
+        Ok(rustix::io::read(&self.input, buffer)?)
+    }
 }
 
 impl StoredCopy {
     pub(in crate::directory) fn open(root: &Path) -> io::Result<Self> {
         fs::create_dir_all(root)?;
-        let copy = Self { root: root.to_owned(), directory: File::open(root)? };
-        // A process whose leader was lost may take a moment to end.
-        copy.directory.lock()?;
+        let copy = Self { root: root.to_owned(), directory: File::open(root)?, room_divisor: 1 };
+        copy.lock()?;
         if copy.has(CHANGES_FILE) {
             copy.apply_changes()?;
         }
         Ok(copy)
+    }
+
+    /// Gets the lock, and makes a receiver that only waits for its input give it up.
+    #[expect(clippy::disallowed_methods, reason = "the client has no runtime")]
+    fn lock(&self) -> io::Result<()> {
+        loop {
+            match self.directory.try_lock() {
+                Ok(()) => return remove_file_if_present(&self.path(WANTED_MARKER)),
+                Err(TryLockError::WouldBlock) => {
+                    // Without the marker, as on a full disk, the receiver ends when its connection times out.
+                    File::create(self.path(WANTED_MARKER)).ok();
+                    std::thread::sleep(LOCK_INTERVAL);
+                }
+                Err(TryLockError::Error(error)) => return Err(error),
+            }
+        }
+    }
+
+    /// Makes the copy refuse more than half of the room on the disk, because the live data needs it more.
+    pub(in crate::directory) fn leaving_half(self) -> Self {
+        Self { room_divisor: 2, ..self }
+    }
+
+    /// The input for [`Self::receive`], which ends if another process needs the copy.
+    pub(in crate::directory) fn yielding(&self, input: impl AsFd) -> impl BufRead {
+        BufReader::new(YieldingInput { input, marker: self.path(WANTED_MARKER) })
     }
 
     /// Deletes everything.
@@ -60,13 +115,25 @@ impl StoredCopy {
         remove_if_present(&self.path(PARTIAL_TREE_DIRECTORY))?;
         self.drop_arrivals()?;
 
-        match self.receive_changes(input, output) {
+        let received = self.receive_changes(input, output);
+        if received.is_ok() {
+            remove_file_if_present(&self.path(FULL_MARKER))?;
+        }
+
+        match received {
             Ok(true) => {
                 self.rename(PARTIAL_CHANGES_FILE, CHANGES_FILE)?;
                 self.apply_changes()
             }
             Ok(false) => fs::remove_file(self.path(PARTIAL_CHANGES_FILE)),
-            Err(error) => self.drop_arrivals().and(Err(error)),
+            Err(error) => {
+                self.drop_arrivals()?;
+                if host::is_full(&error) {
+                    // Without the marker, the next round only finds the limit in the same way.
+                    File::create(self.path(FULL_MARKER)).ok();
+                }
+                Err(error)
+            }
         }
     }
 
@@ -79,7 +146,7 @@ impl StoredCopy {
 
         let files = self.open_assembly()?;
         let mut bytes = Vec::new();
-        writeln!(output, "{}", serde_json::to_string(&base)?)?;
+        writeln!(output, "{}", serde_json::to_string(&Greeting { base, was_full: Some(self.has(FULL_MARKER)) })?)?;
 
         loop {
             output.flush()?;
@@ -99,6 +166,7 @@ impl StoredCopy {
                     sync(&self.root)?;
                     writeln!(output, "caught up")?;
                 }
+                Message::Size(bytes) => check_fits(bytes, room_in(&self.root) / self.room_divisor)?,
                 Message::Unchanged => return Ok(false),
                 end @ Message::End(_) => {
                     write(&mut changes, &end)?;
@@ -151,7 +219,7 @@ impl StoredCopy {
                     names.remove(Path::new(&path));
                 }
                 Message::End(head) => break head,
-                Message::CaughtUp | Message::Unchanged => {}
+                Message::CaughtUp | Message::Unchanged | Message::Size(_) => {}
             }
         };
 

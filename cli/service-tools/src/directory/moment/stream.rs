@@ -1,7 +1,7 @@
 //! Sends the changes since the copy that another machine has, as MessagePack. The bytes of a block follow its message.
 //!
 //! The receiver first prints which copy it has, and the leader passes that line to the sender. If the sender has no
-//! index of that copy, it sends everything.
+//! index of that copy, it sends everything. Whenever that may be too much, it first says how much it is.
 //!
 //! In a move, the receiver prints another line when it has the first passes on its disk. The leader then stops the
 //! application, and ends the sender's input, which starts the last pass.
@@ -20,6 +20,7 @@ use serde::{Deserialize, Serialize};
 use super::tracker::{Index, Tracker};
 use super::{Block, Entry, FROZEN_BUFFER_BYTES, Freeze, freeze_too_short, while_frozen};
 use crate::directory::part::Part;
+use crate::directory::unchanged::LeftOut;
 
 /// Identifies a copy.
 #[derive(Clone, Copy, Default, Serialize, Deserialize)]
@@ -27,6 +28,22 @@ pub(super) struct CopyHead {
     pub(super) id: u64,
     /// The number of the next new file. All files of the copy have lower numbers.
     pub(super) next: usize,
+}
+
+/// The receiver's first line.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Greeting {
+    #[serde(flatten)]
+    pub(super) base: CopyHead,
+    /// True if its disk was too full for the last changes. None from a receiver that does not know `Size`.
+    #[serde(default)]
+    pub(super) was_full: Option<bool>,
+}
+
+/// The files to send.
+pub(in crate::directory) struct Selection {
+    pub(in crate::directory) parts: Vec<Part>,
+    pub(in crate::directory) left_out: LeftOut,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -43,6 +60,8 @@ pub(super) enum Message {
     End(CopyHead),
     /// The copy is still current.
     Unchanged,
+    /// The copy will grow by about this many bytes.
+    Size(u64),
 }
 
 /// The state of a sender.
@@ -61,12 +80,12 @@ struct BaseCopy {
 
 /// Sends the files for a move. `indexes` is the directory with the indexes of a standby on the receiving machine.
 pub(in crate::directory) fn send_move(
-    parts: Vec<Part>,
+    selection: Selection,
     indexes: &Path,
     mut input: impl BufRead,
     output: impl Write,
 ) -> io::Result<()> {
-    let mut sender = Sender::begin(parts, indexes, &mut input, output)?;
+    let mut sender = Sender::begin(selection, indexes, &mut input, output)?;
     sender.catch_up()?;
     write(&mut sender.output, &Message::CaughtUp)?;
     sender.output.flush()?;
@@ -95,7 +114,8 @@ pub(in crate::directory) fn send_round(
     mut input: impl BufRead,
     output: impl Write,
 ) -> io::Result<Duration> {
-    let mut sender = Sender::begin(parts, indexes, &mut input, output)?;
+    let selection = Selection { parts, left_out: LeftOut::default() };
+    let mut sender = Sender::begin(selection, indexes, &mut input, output)?;
     let last_pass = sender.catch_up()?;
     let has_settled = last_pass.is_none();
 
@@ -133,10 +153,10 @@ pub(in crate::directory) fn send_round(
 
 impl<W: Write> Sender<W> {
     /// Reads which copy the receiver has, and sends `Reset` if this machine has no index of that copy.
-    fn begin(parts: Vec<Part>, indexes: &Path, input: &mut impl BufRead, mut output: W) -> io::Result<Self> {
+    fn begin(selection: Selection, indexes: &Path, input: &mut impl BufRead, mut output: W) -> io::Result<Self> {
         let mut line = String::new();
         input.read_line(&mut line)?;
-        let head: CopyHead = serde_json::from_str(&line)?;
+        let Greeting { base: head, was_full } = serde_json::from_str(&line)?;
 
         // An index that is missing, or that a power cut has truncated, only costs a complete copy.
         let index = File::open(indexes.join(head.id.to_string()))
@@ -149,7 +169,16 @@ impl<W: Write> Sender<W> {
 
         let mut index = index.unwrap_or_default();
         index.next = head.next;
-        let tracker = Tracker::new(parts, index);
+        let Selection { parts, left_out } = selection;
+        // Measuring visits every file once more, so ordinary rounds do without it.
+        if was_full.is_some_and(|was_full| was_full || !is_known) {
+            let total: u64 = parts.iter().map(|part| host::directory_size(&part.path())).sum();
+            let present: u64 = index.file_sizes().values().sum();
+            write(&mut output, &Message::Size(total.saturating_sub(left_out.bytes).saturating_sub(present)))?;
+            output.flush()?;
+        }
+
+        let tracker = Tracker::new(parts, index).excluding(left_out.names);
         let base = is_known.then(|| BaseCopy { id: head.id, entries: tracker.entries().to_vec() });
         Ok(Self { base, tracker, output })
     }
@@ -223,11 +252,11 @@ pub(super) fn write_block(output: &mut impl Write, block: Block, bytes: &[u8]) -
     output.write_all(bytes)
 }
 
-pub(super) fn write(output: &mut impl Write, content: &impl Serialize) -> io::Result<()> {
+pub(in crate::directory) fn write(output: &mut impl Write, content: &impl Serialize) -> io::Result<()> {
     // Encodes into memory first, because the library's own error would hide the error of the disk.
     output.write_all(&rmp_serde::to_vec(content).map_err(io::Error::other)?)
 }
 
-pub(super) fn read<T: DeserializeOwned>(input: &mut impl Read) -> io::Result<T> {
+pub(in crate::directory) fn read<T: DeserializeOwned>(input: &mut impl Read) -> io::Result<T> {
     rmp_serde::from_read(input).map_err(|error| io::Error::other(format!("the copy is incomplete or damaged: {error}")))
 }

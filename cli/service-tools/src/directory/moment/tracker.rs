@@ -450,3 +450,8 @@ fn read_attributes(path: &Path, buffer: &mut [u8]) -> io::Result<Attributes> {
         })
         .collect()
 }
+
+/// True if a file has attributes that a plain copy would lack.
+pub(in crate::directory) fn has_attributes(path: &Path) -> io::Result<bool> {
+    Ok(!read_attributes(path, &mut vec![0; block_length(BLOCK_BYTES)])?.is_empty())
+}

@@ -22,9 +22,12 @@ const LINEAGE_QUERY: &str = "SELECT system_identifier::text, \
 pub(super) async fn handle(stream: TcpStream, member: &Member) -> io::Result<()> {
     let mut connection = SignedConnection::accept(stream, &member.settings.password).await?;
     match connection.receive().await? {
-        SupervisorRequest::Instruct { role, predecessor_has_stopped } => {
+        SupervisorRequest::Instruct { role, predecessor_has_stopped, must_delay_copy } => {
             let status = match role {
-                Some(role) => assign_role(member, &role, predecessor_has_stopped),
+                Some(role) => {
+                    member.condition.send_modify(|condition| condition.must_delay_copy = must_delay_copy);
+                    assign_role(member, &role, predecessor_has_stopped)
+                }
                 None => member.status(),
             };
             connection.send(&status).await

@@ -5,7 +5,7 @@ use std::io;
 use std::path::PathBuf;
 use std::process::Stdio;
 
-use common::replication::{Lineage, Partner, ServerStage};
+use common::replication::{CopyStage, Lineage, Partner, ServerStage};
 use common::size::ByteSize;
 use host::{blocking, free_bytes, sync_directory};
 use rustix::fs::{CWD, RenameFlags, renameat_with};
@@ -31,6 +31,35 @@ impl Drop for ProcessGroup {
     }
 }
 
+/// A standby's request for the turn to copy, which lasts until this value is dropped. The leader lets only a few
+/// standbys copy at once.
+pub(super) struct CopyRequest<'a>(&'a Member);
+
+impl<'a> CopyRequest<'a> {
+    pub(super) fn new(member: &'a Member) -> Self {
+        member.condition.send_modify(|condition| condition.copy = Some(CopyStage::Wanted));
+        Self(member)
+    }
+
+    pub(super) fn is_granted(&self) -> bool {
+        !self.0.condition.borrow().must_delay_copy
+    }
+
+    /// Waits for the turn, and takes it.
+    async fn begin(&self) -> io::Result<()> {
+        let mut conditions = self.0.condition.subscribe();
+        conditions.wait_for(|condition| !condition.must_delay_copy).await.map(drop).map_err(io::Error::other)?;
+        self.0.condition.send_modify(|condition| condition.copy = Some(CopyStage::Running));
+        Ok(())
+    }
+}
+
+impl Drop for CopyRequest<'_> {
+    fn drop(&mut self) {
+        self.0.condition.send_modify(|condition| condition.copy = None);
+    }
+}
+
 /// Copies the primary's data, and makes it the data of this standby. PostgreSQL must not be running.
 pub(super) async fn replace_data(member: &Member, primary: Partner, lineage: &Lineage) -> io::Result<()> {
     let data = &member.settings.data;
@@ -41,6 +70,8 @@ pub(super) async fn replace_data(member: &Member, primary: Partner, lineage: &Li
         return Err(io::Error::other("its machine does not have enough free disk space for a copy"));
     }
 
+    let request = CopyRequest::new(member);
+    request.begin().await?;
     member.set_stage(ServerStage::Copying);
     log(&format!("copying {} from the primary on node {}", ByteSize(lineage.bytes), primary.node));
     let copy = partial_name(member);

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use common::manifest::service::ADMINISTRATOR;
-use common::replication::{NO_TIME_LIMITS, ServerDuty, ServerRole, ServerStage, ServerStatus};
+use common::replication::{CopyStage, NO_TIME_LIMITS, ServerDuty, ServerRole, ServerStage, ServerStatus};
 use common::time::Span;
 use host::{error_chain, remove_if_present, sync_directory, write_private};
 use parking_lot::Mutex;
@@ -59,6 +59,9 @@ pub(super) struct Condition {
     pub(super) disk_error: Option<String>,
     /// The end of the last lease that this server has granted as a standby.
     pub(super) granted_until: BootTime,
+    pub(super) copy: Option<CopyStage>,
+    /// True while the leader has not given this server the turn to copy.
+    pub(super) must_delay_copy: bool,
 }
 
 impl Access {
@@ -204,6 +207,7 @@ impl Member {
             major: major_of_data(&self.live_dir()).ok(),
             has_granted_lease: BootTime::now() < condition.granted_until,
             trouble: condition.disk_error.or(condition.failure),
+            copy: condition.copy,
         }
     }
 

@@ -197,7 +197,7 @@ async fn check_restart(member: &Member, assigned: &AssignedSettings) -> Settings
 
 /// True if the standby responds, and reports no trouble.
 async fn is_working(member: &Member, standby: Partner) -> bool {
-    let request = SupervisorRequest::Instruct { role: None, predecessor_has_stopped: false };
+    let request = SupervisorRequest::STATUS;
     let status = call::<ServerStatus>(standby.address, &member.settings.password, &request, RESPONSE_LIMIT).await;
     status.is_ok_and(|status| status.trouble.is_none())
 }

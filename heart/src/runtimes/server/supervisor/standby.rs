@@ -5,9 +5,11 @@ use std::time::Duration;
 
 use common::replication::{Lineage, Partner, ServerStage, SupervisorRequest};
 use common::wal_archive::SLOT;
+use host::Backoff;
 use node::supervisor::call;
 use tokio::time::Instant;
 
+use super::copy::CopyRequest;
 use super::member::{Member, standby_signal};
 use super::primary::with_timeout;
 use super::process::{Mode, Postgres};
@@ -19,6 +21,8 @@ use crate::runtimes::server::postgres::major_of_data;
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// The delay after a failure, which is likely to happen again.
 const RETRY_DELAY: Duration = Duration::from_secs(2);
+/// The delays after failures to follow the primary. Each attempt may begin a copy of all its data.
+const FOLLOW_BACKOFF: Backoff = Backoff::new(RETRY_DELAY, Duration::from_secs(30));
 /// The time without progress after which a standby copies the data again, although its primary is running. Usually,
 /// the primary has deleted log that the standby needs.
 const STUCK_AFTER: Duration = Duration::from_secs(15);
@@ -37,6 +41,7 @@ const PROGRESS_QUERY: &str =
 pub(super) async fn follow(member: &Member, postgres: &mut Postgres, primary: Partner) -> ! {
     step_down(member, postgres).await;
     let mut can_stream = true;
+    let mut backoff = FOLLOW_BACKOFF;
 
     loop {
         let attempt = async {
@@ -60,6 +65,9 @@ pub(super) async fn follow(member: &Member, postgres: &mut Postgres, primary: Pa
             let mut has_streamed = false;
             tokio::select! {
                 error = postgres.ended() => {
+                    if has_streamed {
+                        backoff.reset();
+                    }
                     can_stream = settings::go_back(member, &error) || has_streamed;
                     return Err(error);
                 }
@@ -73,7 +81,7 @@ pub(super) async fn follow(member: &Member, postgres: &mut Postgres, primary: Pa
         };
         if let Err(error) = attempt.await {
             member.fail(format!("could not follow the primary: {error}"));
-            host::delay(RETRY_DELAY).await;
+            host::delay(backoff.next_wait()).await;
         }
     }
 }
@@ -126,11 +134,13 @@ async fn wait_for_primary(member: &Member, primary: Partner) -> Lineage {
     }
 }
 
-/// Reports the progress of streaming. Returns if there is none although the primary is running.
+/// Reports the progress of streaming. Returns if there is none although the primary is running, once it is this
+/// server's turn to copy. Until then it keeps trying, because its machine may only be overloaded.
 async fn until_stuck(member: &Member, primary: Partner, has_streamed: &mut bool) {
     let mut position = None;
     let mut last_control_time = None;
     let mut last_progress = Instant::now();
+    let mut copy_request = None;
     loop {
         host::delay(POLL_INTERVAL).await;
         // PostgreSQL refuses connections until it has applied its own log.
@@ -141,7 +151,11 @@ async fn until_stuck(member: &Member, primary: Partner, has_streamed: &mut bool)
             if control_time != last_control_time {
                 last_control_time = control_time;
                 last_progress = Instant::now();
-            } else if last_progress.elapsed() > START_STUCK_AFTER && describe(member, primary).await.is_some() {
+                copy_request = None;
+            } else if last_progress.elapsed() > START_STUCK_AFTER
+                && describe(member, primary).await.is_some()
+                && copy_request.get_or_insert_with(|| CopyRequest::new(member)).is_granted()
+            {
                 return;
             }
             continue;
@@ -161,7 +175,10 @@ async fn until_stuck(member: &Member, primary: Partner, has_streamed: &mut bool)
             let keeps_streaming = is_streaming && was_streaming;
             if has_advanced || keeps_streaming || describe(member, primary).await.is_none() {
                 last_progress = Instant::now();
-            } else if last_progress.elapsed() > STUCK_AFTER {
+                copy_request = None;
+            } else if last_progress.elapsed() > STUCK_AFTER
+                && copy_request.get_or_insert_with(|| CopyRequest::new(member)).is_granted()
+            {
                 return;
             }
             host::delay(POLL_INTERVAL).await;

@@ -44,6 +44,7 @@ pub(super) fn routes() -> Router<Arc<Console>> {
         .route("/apps/{application}/services-of", form(adding::share))
         .route("/apps/{application}/backup-sets", form(back_up_set))
         .route("/apps/{application}/backup-sets/restore", form(restore_set))
+        .route("/apps/{application}/losses/accept", form(standby::accept_losses))
         .route(&format!("{service}/backup"), form(back_up))
         .route(&format!("{service}/export"), post(export::download))
         .route(&format!("{service}/backups/{{backup}}/download"), post(export::download_backup))

@@ -3,6 +3,7 @@
 use common::api::NoQuery;
 use common::api::applications::ServiceView;
 use common::api::data_copies::CopyKind;
+use common::api::losses::{ACCEPT_LOSSES, LossAcceptance};
 use common::api::standby::{DatabaseActivity, SET, StandbyRequest, TAKE_OVER};
 use common::id::{ApplicationId, ServiceName};
 use maud::{Html, html};
@@ -99,4 +100,13 @@ pub(super) async fn take_over(
     let (id, _) = names;
     visitor.change(&TAKE_OVER, names, &()).await?;
     redirect(format!("/apps/{id}/data"))
+}
+
+pub(super) async fn accept_losses(
+    visitor: Visitor,
+    id: ApplicationId,
+    request: LossAcceptance,
+) -> PageResult<FormResponse> {
+    visitor.change(&ACCEPT_LOSSES, id, &request).await?;
+    redirect(format!("/apps/{id}"))
 }

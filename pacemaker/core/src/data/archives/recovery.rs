@@ -153,15 +153,16 @@ fn end_recovery(backups: &mut Backups, mut recovery: RecoveryView, result: &Reco
 }
 
 /// The times of all chains, joined where they overlap.
-fn windows(archive: &Archive) -> Vec<RecoveryWindow> {
+pub fn windows(archive: &Archive) -> Vec<RecoveryWindow> {
     let mut windows: Vec<RecoveryWindow> = Vec::new();
     for chain in &archive.chains {
+        let Some(until) = archive.intact_files(chain).last().map(|file| file.at) else { continue };
         if let Some(last) = windows.last_mut()
             && chain.since() <= last.until
         {
-            last.until = chain.until();
+            last.until = until;
         } else {
-            windows.push(RecoveryWindow { from: chain.since(), until: chain.until(), is_open: false });
+            windows.push(RecoveryWindow { from: chain.since(), until, is_open: false });
         }
     }
     windows

@@ -20,6 +20,7 @@ use common::application::{ServiceSpec, VersionSpec};
 use common::assignment::ServiceCredentials;
 use common::id::{ApplicationId, NodeId, ServiceName};
 use common::job::StepName;
+use common::protocol::Feature;
 use common::replication::CREDENTIAL;
 use common::secret::Hidden;
 use serde::{Deserialize, Serialize};
@@ -95,6 +96,8 @@ pub enum ReplicationStep {
     HoldClients,
     /// The waiting connections continue: the new primary has its role, or the switchover is no longer due.
     ReleaseClients,
+    /// The standby becomes the primary, because the application reaches only the standby.
+    Follow,
 }
 
 impl LogCommand for SetStandby {
@@ -149,6 +152,10 @@ impl LogCommand for SetStandby {
 }
 
 impl LogCommand for StepReplication {
+    fn needs(&self) -> Option<Feature> {
+        (self.step == ReplicationStep::Follow).then_some(Feature::BrokenLinks)
+    }
+
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         audit::describe_step(state, self)
     }
@@ -182,6 +189,13 @@ impl LogCommand for StepReplication {
             return Err(stale("the primary is getting other data"));
         }
 
+        if self.step == ReplicationStep::Follow {
+            if !record.may_follow(change.now()) {
+                return Err(stale("the database has just followed its application"));
+            }
+            record.followed_at = Some(change.now());
+        }
+
         let has_new_roles = apply_step(&mut record, &self.step, &mut primary)?;
         if record.members().any(|node| !change.state.is_node(node)) {
             return Err(stale("the node was removed"));
@@ -210,7 +224,7 @@ fn apply_step(replication: &mut Replication, step: &ReplicationStep, primary: &m
             replication.phase = StandbyPhase::Pairing;
         }
         (ReplicationStep::Unpair, ..) => replication.phase = StandbyPhase::Joining,
-        (ReplicationStep::Promote(_), Some(standby), StandbyPhase::InSync) => {
+        (ReplicationStep::Promote(_) | ReplicationStep::Follow, Some(standby), StandbyPhase::InSync) => {
             replication.standby = Some(std::mem::replace(primary, standby));
             replication.phase = StandbyPhase::Joining;
         }

@@ -18,7 +18,8 @@ pub struct Archive {
     pub head: Option<LogHead>,
     /// Why archiving fails.
     pub failure: Option<String>,
-    /// When the leader last found that the server had deleted log that was not archived.
+    /// When the leader last found that log was lost: the server had deleted it too early, or the bucket has lost a file.
+    /// None once someone has accepted that.
     pub gap: Option<Timestamp>,
     /// The last recovery.
     pub recovery: Option<RecoveryView>,
@@ -28,6 +29,18 @@ pub struct Archive {
     /// The last test recovery.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tested: Option<TestRestore>,
+    /// The chain in which a file was last found missing or damaged.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub damage: Option<ChainDamage>,
+}
+
+/// The first file of a chain that could not be read. The later files stay, because the bucket may get it back.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ChainDamage {
+    /// The beginning of the chain.
+    pub chain_since: Timestamp,
+    /// The number of files before that file.
+    pub intact_files: usize,
 }
 
 /// A base backup and the log that follows it, without a gap.
@@ -65,6 +78,12 @@ impl Archive {
     /// All stored files.
     pub fn files(&self) -> impl Iterator<Item = &Backup> {
         self.chains.iter().flat_map(|chain| &chain.files)
+    }
+
+    /// The files of a chain before the first file that is known to be lost.
+    pub fn intact_files<'a>(&self, chain: &'a Chain) -> &'a [Backup] {
+        let damage = self.damage.filter(|damage| damage.chain_since == chain.since());
+        damage.and_then(|damage| chain.files.get(..damage.intact_files)).unwrap_or(&chain.files)
     }
 
     /// The recovery that is in progress.

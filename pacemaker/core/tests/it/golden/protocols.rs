@@ -128,7 +128,9 @@ mod gate {
     use super::*;
 
     /// Commands of the open protocol. They get their log when it is closed.
-    const NEW_COMMANDS: [&str; 16] = [
+    const NEW_COMMANDS: [&str; 18] = [
+        "AcceptLosses",
+        "RecordRescueFailure",
         "RecordPullRequest",
         "StepTemplate",
         "FailServices",

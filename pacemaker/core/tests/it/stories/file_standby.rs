@@ -132,8 +132,13 @@ fn only_a_user_lets_a_standby_take_over_and_the_old_files_become_a_backup() {
     assert!(move_to(&mut world, PRIMARY).is_err());
     assert!(step(&mut world, FileStandbyStep::Place(PRIMARY)).is_err());
 
-    let rescue =
-        RecordRescue { application: HELLO, from: PRIMARY, to: STANDBY, sizes: BTreeMap::from([(uploads(), 7)]) };
+    let rescue = RecordRescue {
+        application: HELLO,
+        from: PRIMARY,
+        to: STANDBY,
+        sizes: BTreeMap::from([(uploads(), 7)]),
+        last_write: None,
+    };
     world.apply(&Command::RecordRescue(rescue)).unwrap();
     let backups = &world.state.applications()[&HELLO].backups[&uploads()].kept;
     assert!(backups[0].expires.is_some() && backups[0].copy.is_some(), "{backups:?}");

@@ -31,7 +31,7 @@ pub struct OpenedBackup<'a> {
     pub backup: &'a mut ClusterBackup,
     /// The cluster's certificate authority.
     pub authority: &'a Authority,
-    /// An address and a key that replace the address and key in the backup's state for the same bucket.
+    /// The bucket in which the backup was found. It replaces the current bucket of the state, of which it may be a copy.
     pub bucket: Option<&'a Bucket>,
 }
 
@@ -132,11 +132,13 @@ impl OpenedBackup<'_> {
         let recorded =
             buckets.known.get(&number).ok_or_else(|| io::Error::other("its bucket was removed from the cluster"))?;
 
-        if let Some(replacement) = self.bucket
-            && replacement.url == recorded.url
-            && replacement.endpoint.as_deref().map(parse_endpoint) == recorded.endpoint.as_deref().map(parse_endpoint)
-        {
-            return self.connect(replacement);
+        if let Some(replacement) = self.bucket {
+            let has_same_address = replacement.url == recorded.url
+                && replacement.endpoint.as_deref().map(parse_endpoint)
+                    == recorded.endpoint.as_deref().map(parse_endpoint);
+            if has_same_address || buckets.current == Some(number) {
+                return self.connect(replacement);
+            }
         }
         BucketStore::open(recorded, &self.sealer(), BUCKET_TIMEOUT)
     }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use host::Backoff;
 use node::tls::wall_clock;
 use pacemaker_core::State;
 use pacemaker_core::command::{Command, RecordRecentBackup};
@@ -13,6 +14,8 @@ use crate::duties::runner::{AttemptOutcome, Duty};
 
 /// The wait before each attempt, so that a deployment causes one or two backups, and not one for each step.
 const DELAY: Duration = Duration::from_secs(15);
+/// The further wait after a failure that was reported. Each attempt may upload much.
+const BACKOFF: Backoff = Backoff::new(DELAY, Duration::from_mins(2));
 /// The most traffic on average. It only matters if the key may not list the bucket, because each backup then includes
 /// all code.
 const BYTES_PER_SECOND: u64 = 1 << 20;
@@ -40,7 +43,7 @@ impl Duty for BackupsAfterChanges {
         };
 
         let record = |result| runner.propose_or_log(Command::RecordRecentBackup(RecordRecentBackup { change, result }));
-        match self.0.upload(BackupCheck::State).await {
+        match self.0.progress.watch(Box::pin(self.0.upload(BackupCheck::State)), |reason| record(Err(reason))).await {
             Ok(backup) => {
                 let delay = Duration::from_secs(backup.size / BYTES_PER_SECOND);
                 record(Ok(backup)).await;
@@ -54,7 +57,7 @@ impl Duty for BackupsAfterChanges {
                     tracing::warn!(%error, "could not back up the changes of the cluster: trying again");
                     record(Err(error.to_string())).await;
                 }
-                AttemptOutcome::RetryAfter(DELAY)
+                AttemptOutcome::RetryAfter(BACKOFF.wait_after(failures.saturating_sub(TRIES)))
             }
         }
     }

@@ -61,7 +61,9 @@ struct Source {
 }
 
 enum SourceData {
-    Files(Vec<Backup>),
+    Backup(Box<Backup>),
+    /// The files of a chain, which recover the times before the first file that is lost.
+    Archive(Vec<Backup>),
     /// An object that was written after the state, so the state has no checksum for it.
     Later {
         bucket: u32,
@@ -158,7 +160,7 @@ impl OpenedBackup<'_> {
         let mut sources = Vec::from_iter(usable_backups.map(|backup| Source {
             name: format!("backup {}", backup.number),
             at: backup.data_time(),
-            data: SourceData::Files(vec![backup.clone()]),
+            data: SourceData::Backup(Box::new(backup.clone())),
         }));
 
         let mut chain = backups.and_then(|backups| backups.archive.chains.last().cloned());
@@ -168,7 +170,7 @@ impl OpenedBackup<'_> {
         if let Some(chain) = chain
             && let Some(at) = chain.files.last().map(Backup::data_time)
         {
-            sources.push(Source { name: "the archive".to_owned(), at, data: SourceData::Files(chain.files) });
+            sources.push(Source { name: "the archive".to_owned(), at, data: SourceData::Archive(chain.files) });
         }
 
         if let (Some(workspace), Some(name)) = scope_names(state, Scope::Application(application.id))
@@ -207,14 +209,24 @@ impl OpenedBackup<'_> {
             lost: Vec::new(),
         };
 
-        for source in self.sources(application, service, later_backups).await? {
+        let mut sources = self.sources(application, service, later_backups).await?;
+        sources.reverse();
+        while let Some(source) = sources.pop() {
             match self.verify(&source.data, verified).await {
                 Ok(()) => {
                     outcome.source = Some(source.name);
                     outcome.at = Some(source.at);
                     break;
                 }
-                Err(error) if is_lost(&error) => outcome.lost.push(source.name),
+                Err(error) if is_lost(&error) => {
+                    let intact = self.intact_part(&source, verified).await?;
+                    outcome.lost.push(match &intact {
+                        Some(intact) => format!("{} after {}", source.name, intact.at),
+                        None => source.name,
+                    });
+                    sources.extend(intact);
+                    sources.sort_by_key(|source| source.at);
+                }
                 Err(error) => return Err(error),
             }
         }
@@ -222,10 +234,32 @@ impl OpenedBackup<'_> {
         Ok(outcome)
     }
 
+    /// The part of an archive before the first file that its bucket has lost, as a restore would find it.
+    async fn intact_part(&self, source: &Source, verified: &VerifiedObjects) -> io::Result<Option<Source>> {
+        let SourceData::Archive(files) = &source.data else {
+            return Ok(None);
+        };
+
+        let mut intact: Vec<Backup> = Vec::new();
+        for file in files {
+            match self.verify(&SourceData::Backup(Box::new(file.clone())), verified).await {
+                Ok(()) => intact.push(file.clone()),
+                Err(error) if !is_lost(&error) => return Err(error),
+                Err(_) if file.place == BackupLocation::Pacemakers => return Ok(None),
+                Err(_) => break,
+            }
+        }
+
+        // The second reading may have succeeded, and the same source must not be tried for ever.
+        let at = intact.last().map(Backup::data_time).filter(|_| intact.len() < files.len());
+        Ok(at.map(|at| Source { name: source.name.clone(), at, data: SourceData::Archive(intact) }))
+    }
+
     async fn verify(&self, data: &SourceData, verified: &VerifiedObjects) -> io::Result<()> {
         let earlier_packs;
         let objects: Vec<_> = match data {
-            SourceData::Files(files) => files.iter().flat_map(Backup::objects).collect(),
+            SourceData::Backup(backup) => backup.objects().collect(),
+            SourceData::Archive(files) => files.iter().flat_map(Backup::objects).collect(),
             SourceData::Later { bucket, object } => {
                 let read = async { self.store(*bucket)?.bytes(object).await?.try_for_each(async |_| Ok(())).await };
                 verified.verify(*bucket, object, read).await?;

@@ -26,6 +26,7 @@ use super::write::{BackupWriter, Snapshot, head, tail};
 use super::{ApplicationOutcome, AuthorityKey, FORMAT, PACKAGES_DIRECTORY, archive_object, folder, is_archive};
 use crate::data::BackupRunner;
 use crate::data::bucket::BucketStore;
+use crate::data::progress::Progress;
 use crate::duties::runner::{AttemptOutcome, Duty};
 use crate::services::Content;
 
@@ -42,6 +43,8 @@ pub(crate) struct ScheduledBackups {
     writer: BackupWriter,
     pub(super) runner: BackupRunner,
     verified: VerifiedObjects,
+    /// The progress of the uploads of packages.
+    pub(super) progress: Progress,
 }
 
 /// The parts of a backup that are verified after its upload.
@@ -104,7 +107,7 @@ impl Duty for ScheduledBackups {
 
 impl ScheduledBackups {
     pub(crate) fn new(writer: BackupWriter, runner: BackupRunner) -> Self {
-        Self { writer, runner, verified: VerifiedObjects::default() }
+        Self { writer, runner, verified: VerifiedObjects::default(), progress: Progress::new() }
     }
 
     async fn back_up_everything(&self) -> io::Result<ClusterBackup> {
@@ -175,7 +178,7 @@ impl ScheduledBackups {
                 self.writer.archive_of(snapshot)?
             }
         };
-        let size = store.write(&object, bytes).await?.size;
+        let size = store.write(&object, self.progress.counting(bytes)).await?.size;
 
         let mut backup = match read_archive(store, &object).await {
             Ok(backup) => backup,
@@ -212,7 +215,7 @@ impl ScheduledBackups {
                     continue;
                 };
                 self.verified.forget(*bucket, &object);
-                store.write(&object, bytes).await?;
+                store.write(&object, self.progress.counting(bytes)).await?;
             }
             index.packages.insert(package.digest);
         }

@@ -17,8 +17,6 @@ const BASE_INTERVAL: Span = Span::seconds(24 * 60 * 60);
 const MERGED_FILES: usize = 60;
 /// Files are merged earlier when they have this size together, so that the result fits into a package.
 const MERGED_BYTES: u64 = 64 << 20;
-/// The time for which a gap is reported: long enough for someone to see it after a night.
-const GAP_REPORTED: Span = Span::seconds(24 * 60 * 60);
 
 /// The services that have a managed PostgreSQL server.
 pub fn archived_services(state: &State) -> Vec<(ApplicationId, ServiceName)> {
@@ -86,11 +84,11 @@ fn bytes(files: &[Backup]) -> u64 {
     files.iter().map(|file| file.content.size).sum()
 }
 
-/// One sentence for each archive that fails, and for each recent gap.
-pub(crate) fn problems_of_archives(application: &Application, now: Timestamp) -> Vec<String> {
+/// One sentence for each archive that fails.
+pub(crate) fn problems_of_archives(application: &Application) -> Vec<String> {
     let mut problems = Vec::new();
     for (service, backups) in &application.backups {
-        let Archive { failure, tested, gap, .. } = &backups.archive;
+        let Archive { failure, tested, .. } = &backups.archive;
         if let Some(reason) = failure {
             let reason = reason.lines().next().unwrap_or_default().trim_end_matches('.');
             problems.push(format!("Could not archive `{service}` for point-in-time recovery: {reason}."));
@@ -100,15 +98,6 @@ pub(crate) fn problems_of_archives(application: &Application, now: Timestamp) ->
         {
             let reason = Vec::from_iter(reason.split_whitespace()).join(" ");
             problems.push(format!("The archive of `{service}` could not be recovered in a test: {reason}."));
-        }
-        if let Some(at) = *gap
-            && now.since(at) < GAP_REPORTED
-        {
-            problems.push(format!(
-                "The server of `{service}` deleted log that was not archived yet, which was noticed {} ago. \
-                 `pm service show` lists the times that can still be recovered.",
-                now.since(at).rounded()
-            ));
         }
     }
 

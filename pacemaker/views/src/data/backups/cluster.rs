@@ -13,6 +13,8 @@ use crate::data::copies::copies_of_cluster;
 
 /// A service whose copy in the bucket is younger than this is not backed up again before a backup of the cluster.
 const FRESH_COPY_AGE_MAX: Span = Span::seconds(15 * 60);
+/// A scheduled backup that is this late is reported. It may wait an hour for the services, and then read all their data.
+const OVERDUE_AFTER: Span = Span::seconds(6 * 3_600);
 
 /// True if a backup was ordered, or the schedule asks for one.
 pub fn is_cluster_backup_due(state: &State, now: Timestamp) -> bool {
@@ -142,17 +144,26 @@ pub fn cluster_backups_view(state: &State) -> ClusterBackupsView {
     }
 }
 
-/// The failure of the last scheduled backup, as a sentence.
-pub(crate) fn problem_of_cluster_backups(state: &State) -> Option<String> {
+/// The failure of the last scheduled backup, or the age of an overdue one, as a sentence.
+pub(crate) fn problem_of_cluster_backups(state: &State, now: Timestamp) -> Option<String> {
     let backups = state.cluster_backups();
     // Failures are only reported while there is a schedule.
-    backups.every?;
+    let every = backups.every?;
 
-    let reason = match &backups.failure {
-        Some((_, reason)) => reason,
-        None => backups.recent.as_ref()?.failure.as_ref()?,
-    };
-    Some(format!("The last backup of the cluster failed: {reason}. `pm cluster backup --bucket` tries again."))
+    let recent_failure = backups.recent.as_ref().and_then(|recent| recent.failure.as_ref());
+    if let Some(reason) = backups.failure.as_ref().map(|(_, reason)| reason).or(recent_failure) {
+        return Some(format!(
+            "The last backup of the cluster failed: {reason}. `pm cluster backup --bucket` tries again."
+        ));
+    }
+
+    // No backup is made during a restore.
+    let last = backups.kept.last()?.at;
+    let is_overdue = now > last.max(backups.paused_until.unwrap_or_default()).after(every).after(OVERDUE_AFTER);
+    is_overdue.then(|| {
+        let age = now.since(last).rounded();
+        format!("The last backup of the cluster is {age} old, and the next one has not finished: check the bucket.")
+    })
 }
 
 /// The last change, if the cluster has scheduled backups and its bucket lacks that change.

@@ -78,7 +78,7 @@ pub fn problems_of_backups(state: &State, now: Timestamp) -> Vec<String> {
         failing_backups(state, application.id, now)
             .into_iter()
             .map(move |failing| describe_failing_backup(state, application, &failing, now))
-            .chain(problems_of_archives(application, now))
+            .chain(problems_of_archives(application))
             .chain(unproven_backups(state, application, now))
             .chain(inconsistent_volumes(application))
             .chain(bad_files(application))
@@ -87,7 +87,7 @@ pub fn problems_of_backups(state: &State, now: Timestamp) -> Vec<String> {
     });
 
     of_applications
-        .chain(problem_of_cluster_backups(state))
+        .chain(problem_of_cluster_backups(state, now))
         .chain(problem_of_pause(state, now))
         .chain(problems_of_unsaved_services(state, now))
         .collect()

@@ -9,6 +9,8 @@ use pacemaker_core::lookups::previews;
 use pacemaker_core::records::backups::Backup;
 use pacemaker_core::records::backups::orders::BackupOrder;
 
+use crate::data::lost_writes::has_unaccepted_writes;
+
 /// Replaced data that has been kept long enough, and the scheduled backups that a preview has from an earlier format.
 /// The empty data that the cluster replaces in a new preview stays only until its job has ended.
 pub fn expired_backups(state: &State, now: Timestamp) -> Vec<DeleteBackup> {
@@ -17,7 +19,8 @@ pub fn expired_backups(state: &State, now: Timestamp) -> Vec<DeleteBackup> {
             let is_disposable = previews::is_disposable(state, application);
             let keeps_replaced = !is_disposable || application.busy_with().is_some() || backups.wanted.is_some();
             let expired = backups.kept.iter().filter(move |backup| {
-                let is_old = backup.expires.is_some_and(|at| at <= now);
+                let is_old =
+                    backup.expires.is_some_and(|at| at <= now) && !has_unaccepted_writes(state, application, backup);
                 let is_unwanted = (is_disposable && is_scheduled(backup))
                     || (!keeps_replaced && backup.is_replaced_data() && backup.requested_by.is_none());
                 backup.left_on.is_none() && (is_old || is_unwanted)

@@ -3,4 +3,5 @@
 
 pub mod explain;
 pub mod fence;
+pub mod follow;
 pub mod takeover;

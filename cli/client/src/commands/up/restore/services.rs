@@ -5,6 +5,8 @@
 //!
 //! The cluster holds each application until all its data is back, and then starts it.
 
+use std::collections::VecDeque;
+
 use common::api::applications::ServiceView;
 use common::api::buckets::{ADOPT, AdoptRequest, UNKNOWN, UnknownBackup};
 use common::api::services::{RESTORE, RestoreRequest};
@@ -169,9 +171,13 @@ impl LostService<'_> {
             None => None,
         };
 
-        let numbers = adopted.as_ref().unwrap_or(self.service).sources().filter_map(|copy| copy.backup);
+        let service = adopted.as_ref().unwrap_or(self.service);
+        let mut best_time = service.sources().next().and_then(|copy| copy.at);
         // Without a number, the cluster chooses the source.
-        for backup in [None].into_iter().chain(numbers.map(Some)) {
+        let numbers = service.sources().filter_map(|copy| copy.backup);
+        let mut candidates: VecDeque<Option<u64>> = [None].into_iter().chain(numbers.map(Some)).collect();
+
+        while let Some(backup) = candidates.pop_front() {
             let request = RestoreRequest { backup, ..RestoreRequest::default() };
             let target = RestoreTarget { application, service: name };
             let outcome = order_restore(connection, target, &request, &action).await;
@@ -180,8 +186,21 @@ impl LostService<'_> {
             if !may_try_next {
                 return Ok(restored);
             }
+
+            // If the cluster has found a gap in the archive, it now chooses the times before that gap.
+            let time = self.time_of_best_source(&action).await?;
+            if time.is_some() && time < best_time {
+                best_time = time;
+                candidates.push_front(None);
+            }
         }
         Ok(None)
+    }
+
+    async fn time_of_best_source(&self, action: &str) -> CommandResult<Option<Timestamp>> {
+        let service = ServiceRef::new(self.application.id, &self.service.name);
+        let service = wait_until(self.connection, service, action, |_| true).await?;
+        Ok(service.sources().next().and_then(|copy| copy.at))
     }
 
     /// The newest of the `unknown` objects that is a backup of the service. Names newer objects that may be backups.

@@ -10,20 +10,23 @@ use std::collections::{BTreeMap, BTreeSet};
 use common::assignment::PackageReference;
 use common::id::{ApplicationId, NodeId, ServiceName};
 use common::instance::InstanceState;
+use common::protocol::Feature;
 use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use crate::applications::files::touch_owner;
 use crate::data::backups::plans::backups_mut;
-use crate::data::file_copies;
 use crate::data::standbys::files::{abandon_copy_on, node_of_steady_files};
+use crate::data::{file_copies, lost_writes};
 use crate::instances::leases::is_leased;
 use crate::limits::REPLACED_DATA_KEPT;
 use crate::log_command::{AuditMessage, LogCommand};
 use crate::lookups::{copies, data_owners, service_kinds};
 use crate::records::backups::{Backup, BackupLocation, BackupReadInfo};
 use crate::records::outcome::{Outcome, Rejection, stale};
+use crate::records::replication::TakeoverLoss;
 use crate::records::services::Move;
+use crate::records::users::PLATFORM;
 use crate::replay::ReplayRule;
 use crate::state::State;
 use crate::transition::Transition;
@@ -39,9 +42,16 @@ pub struct RecordRescue {
     pub to: NodeId,
     /// The bytes of each directory.
     pub sizes: BTreeMap<ServiceName, u64>,
+    /// When the files were last changed, by the clock of the former primary.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_write: Option<Timestamp>,
 }
 
 impl LogCommand for RecordRescue {
+    fn needs(&self) -> Option<Feature> {
+        self.last_write.map(|_| Feature::AnnouncedLosses)
+    }
+
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         let (application, service) = data_owners::service_with_files(state, self.application)?;
         let node = state.describe_node(self.from);
@@ -66,6 +76,8 @@ impl LogCommand for RecordRescue {
             }
         });
 
+        // The machine's clock may be wrong, but the files have at least the writes that the cluster knew of.
+        let data_time = self.last_write.unwrap_or_default().min(now).max(Timestamp(order));
         let is_dated = change.state.follows(ReplayRule::SetAsideCopies);
         let owner = change.state.find_application(id)?;
         // The backups of a server that runs from an image are files too, but its service cannot have named copies.
@@ -88,7 +100,7 @@ impl LogCommand for RecordRescue {
                 let name = format!("{directory}-node{}-{}", self.from, backups.last.saturating_add(1));
                 backups.add(Backup {
                     expires,
-                    reading: is_dated.then(|| BackupReadInfo::dated(Timestamp(order))),
+                    reading: is_dated.then(|| BackupReadInfo::dated(data_time)),
                     copy: if served.is_none() { ServiceName::parse(&name).ok() } else { None },
                     ..Backup::new(now, content, location)
                 });
@@ -166,6 +178,17 @@ pub(crate) fn record_arrival(change: &mut Transition<'_>, id: ApplicationId, mov
         return;
     };
     owner.lost.clear();
+
+    let requested_by =
+        owner.orders().find(|order| order.moves().is_some()).and_then(|order| order.requested_by.as_ref());
+    let is_accepted = requested_by.is_some_and(|name| name != PLATFORM);
+    if let Some(since) = copied_at
+        && change.state.supports(Feature::AnnouncedLosses)
+    {
+        let at = change.now();
+        let loss = TakeoverLoss { node: moves.from, number: written_before.0, since, at, is_accepted, trouble: None };
+        lost_writes::record_loss(change, id, loss);
+    }
 
     // A standby does not have the files that were set aside. They come with the old machine's files.
     let is_awaited = has_source && change.state.follows(ReplayRule::SetAsideCopies);

@@ -24,6 +24,10 @@ pub(super) fn describe_step(state: &State, command: &StepReplication) -> Option<
         ReplicationStep::Promote(reason) => {
             format!("promoted the standby of `{service}` on {} in place of {primary}: {reason}", standby()?)
         }
+        ReplicationStep::Follow => format!(
+            "promoted the standby of `{service}` on {} in place of {primary}: its application could not reach it",
+            standby()?
+        ),
         ReplicationStep::Adopt(node, _) => {
             format!("found the primary of `{service}` on {}", state.describe_node(*node))
         }

@@ -22,8 +22,8 @@ pub(crate) struct StandbyProblem {
     pub(crate) text: String,
 }
 
-/// The standby of an application's files, if one is wanted.
-pub(crate) fn file_standby_view(state: &State, owner: &Application) -> Option<StandbyView> {
+/// The standby of an application's files, if one is wanted. Without `now`, its copy counts as young enough.
+pub(crate) fn file_standby_view(state: &State, owner: &Application, now: Option<Timestamp>) -> Option<StandbyView> {
     let record = &owner.file_standby;
     if !record.is_wanted {
         return None;
@@ -45,8 +45,11 @@ pub(crate) fn file_standby_view(state: &State, owner: &Application) -> Option<St
         parts.push(format!("the old data on {} has not been kept as a backup yet", state.describe_node(*node)));
     }
 
-    let automatic = automatic_takeover(state, owner);
+    let automatic = automatic_takeover(state, owner, now);
     parts.extend(automatic.as_ref().map(|automatic| match &automatic.obstacle {
+        None if record.trouble.is_some() => {
+            format!("it takes over by itself while its copy is at most {} old", STANDBY_AGE_MAX.rounded())
+        }
         None => "it takes over by itself".to_owned(),
         Some(obstacle) => format!("it cannot take over by itself now, because {obstacle}"),
     }));
@@ -63,8 +66,8 @@ pub(crate) fn file_standby_view(state: &State, owner: &Application) -> Option<St
     })
 }
 
-/// The state of a standby that may take over by itself. Views have no clock, so this leaves out the copy's age.
-fn automatic_takeover(state: &State, owner: &Application) -> Option<AutomaticTakeover> {
+/// The state of a standby that may take over by itself.
+fn automatic_takeover(state: &State, owner: &Application, now: Option<Timestamp>) -> Option<AutomaticTakeover> {
     if !owner.file_standby.is_automatic {
         return None;
     }
@@ -77,7 +80,7 @@ fn automatic_takeover(state: &State, owner: &Application) -> Option<AutomaticTak
         Some((_, service)) if remedy.is_some() => {
             Some(TakeoverObstacle { service: service.clone(), cause: ObstacleCause::Unwatched })
         }
-        _ => automatic_takeovers::obstacle(state, owner, Timestamp::default()),
+        _ => automatic_takeovers::obstacle(state, owner, now.unwrap_or_default()),
     };
     Some(AutomaticTakeover { is_fenced, obstacle: obstacle.as_ref().map(ToString::to_string), remedy })
 }
@@ -184,7 +187,7 @@ pub(crate) fn file_standby_problem(state: &State, owner: &Application, now: Time
         Some(age) if age > STANDBY_AGE_MAX => format!("is {} old", age.rounded()),
         None if record.trouble.is_some() => "has no copy".to_owned(),
         _ => {
-            let automatic = automatic_takeover(state, owner)?;
+            let automatic = automatic_takeover(state, owner, Some(now))?;
             // The other obstacles pass by themselves, or are the problem of another standby.
             let is_lasting = obstacle
                 .is_some_and(|obstacle| matches!(obstacle.cause, ObstacleCause::NotAllowed | ObstacleCause::Unwatched));
@@ -198,7 +201,7 @@ pub(crate) fn file_standby_problem(state: &State, owner: &Application, now: Time
             return Some(StandbyProblem { cause: "standby", summary: "cannot take over by itself", text });
         }
     };
-    let reason = file_standby_view(state, owner)?.trouble.map(|reason| format!(": {reason}"));
+    let reason = file_standby_view(state, owner, Some(now))?.trouble.map(|reason| format!(": {reason}"));
     let text = format!("The standby of {name} {problem}{}.", reason.unwrap_or_default());
     Some(StandbyProblem { cause: "standby", summary: "has a standby that is behind", text })
 }

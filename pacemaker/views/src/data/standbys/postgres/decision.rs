@@ -1,12 +1,15 @@
 //! Finds the next step for the servers of a database, and the role that each of them gets.
 
+mod links;
+mod overload;
 mod problems;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::sync::Arc;
 
 use common::id::{ApplicationId, NodeId};
-use common::replication::{Partner, ServerDuty, ServerRole, ServerStage, ServerStatus, SupervisorRequest};
+use common::replication::{CopyStage, Partner, ServerDuty, ServerRole, ServerStage, ServerStatus, SupervisorRequest};
 use common::time::{Span, Timestamp};
 use pacemaker_core::State;
 use pacemaker_core::command::StepReplication;
@@ -19,6 +22,8 @@ use pacemaker_core::records::applications::Application;
 use pacemaker_core::records::nodes::NodeRecord;
 use pacemaker_core::records::replication::{Replication, StandbyPhase};
 use pacemaker_core::toolchains::servers;
+
+use crate::cluster::conditions::NodeConditions;
 
 /// The number of TTLs after which a standby that makes no progress is replaced. Until then, it may just be restarting.
 const REPLACE_AFTER_TTLS: u64 = 10;
@@ -41,6 +46,10 @@ pub struct Instruction {
 pub struct ServerNodeReports {
     now: Timestamp,
     servers: BTreeMap<NodeId, NodeReport>,
+    /// The conditions of all nodes at the last round.
+    pub conditions: Arc<NodeConditions>,
+    /// True if the standby has its turn to copy the primary's data.
+    pub may_copy: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -49,6 +58,8 @@ struct NodeReport {
     status: Option<ServerStatus>,
     /// When the server last did its work, or was first asked.
     healthy_at: Timestamp,
+    /// When the server last missed a request, or was stopped by its fence.
+    faltered_at: Option<Timestamp>,
 }
 
 impl ServerNodeReports {
@@ -63,13 +74,18 @@ impl ServerNodeReports {
                 let is_following =
                     matches!(status.stage, ServerStage::Copying | ServerStage::Streaming | ServerStage::Halted);
                 let waits_for_primary = !has_primary && !status.is_primary;
-                status.trouble.is_none() && (status.stage.is_up() || is_following || waits_for_primary)
+                let is_waiting = waits_for_primary || status.copy == Some(CopyStage::Wanted);
+                status.trouble.is_none() && (status.stage.is_up() || is_following || is_waiting)
             });
-            let healthy_at = match previous.remove(&node) {
+            let has_faltered = status.as_ref().is_none_or(|status| status.stage == ServerStage::Fenced);
+
+            let last = previous.remove(&node);
+            let healthy_at = match &last {
                 Some(last) if !is_healthy => last.healthy_at,
                 _ => now,
             };
-            self.servers.insert(node, NodeReport { status, healthy_at });
+            let faltered_at = if has_faltered { Some(now) } else { last.and_then(|last| last.faltered_at) };
+            self.servers.insert(node, NodeReport { status, healthy_at, faltered_at });
         }
 
         self.now = now;
@@ -80,6 +96,11 @@ impl ServerNodeReports {
         for report in self.servers.values_mut() {
             report.healthy_at = self.now;
         }
+    }
+
+    /// The progress of the copy that the server on a node needs, by its last response.
+    pub fn copy_stage(&self, node: NodeId) -> Option<CopyStage> {
+        self.status(node)?.copy
     }
 
     fn status(&self, node: NodeId) -> Option<&ServerStatus> {
@@ -153,6 +174,7 @@ impl Pair<'_> {
             role: self.duty(node).map(|duty| ServerRole { epoch, node, lease, duty }),
             // The predecessor keeps the standby's place at least until the new primary is up.
             predecessor_has_stopped: standby.and_then(|standby| self.stage(standby)).is_some_and(has_stopped),
+            must_delay_copy: !self.reports.may_copy,
         };
         Instruction { node, address: self.partner(node).map(|partner| partner.address), request }
     }
@@ -215,6 +237,7 @@ impl Pair<'_> {
 
         self.update_step()
             .or_else(|| self.promotion_step())
+            .or_else(|| self.follow_step())
             .or_else(|| self.release_step())
             .or_else(|| self.pairing_step())
             .or_else(|| self.end_of_move())
@@ -280,6 +303,10 @@ impl Pair<'_> {
         // The successor must have data: it may have restarted on an empty disk.
         self.reports.status(successor)?.major?;
 
+        if self.are_both_slow(successor) {
+            return None;
+        }
+
         let Some(primary) = self.reports.status(self.primary) else {
             // While the standby hears from the primary, only the leader is cut off.
             return (!self.reports.status(successor)?.has_granted_lease).then(|| fail_over("it did not respond"));
@@ -322,9 +349,10 @@ impl Pair<'_> {
         match (self.record.phase, primary.stage) {
             (StandbyPhase::Joining, ServerStage::Joinable) => {
                 let can_pair = self.stage(standby) == Some(ServerStage::Streaming) && !is_shutting_down;
-                can_pair.then_some(ReplicationStep::Pair)
+                (can_pair && !self.would_falter_again(standby)).then_some(ReplicationStep::Pair)
             }
             (StandbyPhase::Joining, _) => None,
+            (_, ServerStage::Fenced) if self.awaits_links() => None,
             (_, stage) if stage == ServerStage::Fenced || (is_shutting_down && stage.is_up()) => {
                 Some(ReplicationStep::Unpair)
             }
@@ -382,7 +410,8 @@ impl Pair<'_> {
 
         // If the primary answers and has a lease from the standby, only the leader is cut off.
         let is_only_unseen = primary.stage == ServerStage::InSync && self.reports.status(standby).is_none();
-        let is_broken = self.has_failed(standby) && !is_only_unseen;
+        let may_be_slow = self.reports.conditions.has_overloaded(&[self.primary, standby]);
+        let is_broken = self.has_failed(standby) && !is_only_unseen && !may_be_slow;
         is_broken || takeovers::is_being_emptied(self.state, standby)
     }
 

@@ -1,6 +1,7 @@
 //! Explains the servers of a database: in `pm why`, `pm service show` and the cluster's status.
 
 use common::api::standby::StandbyView;
+use common::time::Timestamp;
 use pacemaker_core::State;
 use pacemaker_core::lookups::data_owners;
 use pacemaker_core::records::applications::Application;
@@ -10,8 +11,12 @@ use crate::data::standbys::files::explain::file_standby_view;
 
 /// The standby of a managed server or of an application's files, if one is wanted or is being removed.
 pub(crate) fn standby_view(state: &State, server: &Application) -> Option<StandbyView> {
+    standby_view_at(state, server, None)
+}
+
+fn standby_view_at(state: &State, server: &Application, now: Option<Timestamp>) -> Option<StandbyView> {
     let Some((record, primary)) = server.replication.as_deref().zip(server.data_node) else {
-        return file_standby_view(state, server);
+        return file_standby_view(state, server, now);
     };
 
     let standby = match (record.standby.map(|node| state.describe_node(node)), record.phase) {
@@ -36,12 +41,12 @@ pub(crate) fn standby_view(state: &State, server: &Application) -> Option<Standb
 }
 
 /// The lines of `pm why` about the standbys of an application's databases and files, or of a server.
-pub(crate) fn describe_standbys(state: &State, application: &Application) -> Vec<String> {
+pub(crate) fn describe_standbys(state: &State, application: &Application, now: Timestamp) -> Vec<String> {
     let servers = application.servers.values().filter_map(|id| state.applications().get(id));
     servers
         .chain([application])
         .filter_map(|server| {
-            let StandbyView { summary, trouble, .. } = standby_view(state, server)?;
+            let StandbyView { summary, trouble, .. } = standby_view_at(state, server, Some(now))?;
             let (_, service) = data_owners::service_with_files(state, server.id)?;
             let problem = trouble.map(|reason| format!("; {reason}")).unwrap_or_default();
             Some(format!("`{service}`: {summary}{problem}"))
