@@ -21,6 +21,15 @@ impl NamespaceCluster {
         target.start(&self.network, api, None)
     }
 
+    /// Makes an agent report a shortage of processor time or memory, from its next start on.
+    ///
+    /// # Errors
+    /// If there is no such machine.
+    pub fn show_shortages_to(&mut self, machine: u8) -> Result<()> {
+        self.machine_mut(machine)?.sees_shortages = true;
+        Ok(())
+    }
+
     /// Kills an agent (SIGKILL), but not the applications.
     ///
     /// # Errors

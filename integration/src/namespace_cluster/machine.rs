@@ -36,6 +36,8 @@ pub(super) struct Machine {
     roles: String,
     /// True if the machine is told its address.
     has_fixed_address: bool,
+    /// True if the agent reports shortages, although it shares the real machine with other tests.
+    pub(super) sees_shortages: bool,
     agent: Option<Child>,
     boot_count: u32,
     /// A disk for the pacemaker's directory or for all data, if the test needs one.
@@ -96,6 +98,7 @@ impl Machine {
             shared,
             roles: roles.to_owned(),
             has_fixed_address: true,
+            sees_shortages: false,
             agent: None,
             boot_count: 0,
             disk: None,
@@ -175,6 +178,9 @@ impl Machine {
         }
         if let Some(library) = &self.preloaded {
             library.show_to(&mut command);
+        }
+        if self.sees_shortages {
+            command.env_remove(host::SHARED_DISKS_VARIABLE);
         }
         if let Some(token) = token {
             command.args(["--join", token]);

@@ -1,6 +1,7 @@
 //! `pm up`, `pm cluster upgrade` and `pm cluster backup`, on servers that have nothing but systemd and `sshd`.
 
 mod administrator;
+mod buckets;
 mod disasters;
 mod encryption;
 mod file_packs;

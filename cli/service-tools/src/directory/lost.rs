@@ -23,10 +23,10 @@ const CLOCK_TOLERANCE: Duration = Duration::from_secs(60);
 
 /// The names of [`LostFiles`], which need not be text.
 #[derive(Debug, Default)]
-pub(super) struct Differences {
-    pub(super) missing: Vec<PathBuf>,
-    pub(super) changed: Vec<PathBuf>,
-    pub(super) older: Vec<PathBuf>,
+struct Differences {
+    missing: Vec<PathBuf>,
+    changed: Vec<PathBuf>,
+    older: Vec<PathBuf>,
 }
 
 /// Prints the differences as JSON, after it has restored the missing files if the task says so.
@@ -47,7 +47,7 @@ pub(super) fn run(task: ClientTask, files: &KeptFiles, number: u64, since: Times
         .map_err(|error| failed(format!("could not write the names of the files: {error}")))
 }
 
-pub(super) fn compare(copy: &Path, live: &Path, since: SystemTime) -> io::Result<Differences> {
+fn compare(copy: &Path, live: &Path, since: SystemTime) -> io::Result<Differences> {
     let mut differences = Differences::default();
     for entry in WalkDir::new(copy).sort_by_file_name() {
         let entry = entry?;
@@ -86,7 +86,7 @@ fn belongs_to_database(path: &Path) -> bool {
     SIDECARS.iter().filter_map(|suffix| path.strip_suffix(suffix)).any(|database| is_database(Path::new(database)))
 }
 
-pub(super) fn restore_all(files: &KeptFiles, copy: &Path, names: &[PathBuf]) -> Result<(), ToolError> {
+fn restore_all(files: &KeptFiles, copy: &Path, names: &[PathBuf]) -> Result<(), ToolError> {
     files.with_scratch(|scratch| {
         for name in names {
             restore(copy, files.live(), name, &scratch.join("file"))
@@ -128,4 +128,34 @@ fn copy_owner(from: &Path, to: &Path) -> io::Result<()> {
     }
     let metadata = from.symlink_metadata()?;
     lchown(to, Some(metadata.uid()), Some(metadata.gid()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::moment::tests::shell;
+    use super::*;
+
+    /// K2
+    #[test]
+    fn only_missing_files_of_the_lost_interval_come_back() {
+        let root = tempfile::tempdir().unwrap();
+        shell(
+            root.path(),
+            r"mkdir -p copy/new/folder live; cd copy
+            { printf 'SQLite format 3\0'; head -c 496 /dev/zero; } >db; echo same >same; cp -a db same ../live
+            echo lost >new/folder/lost; ln -s same link; echo old >edited; echo newer >../live/edited; : >db-wal
+            touch -d '1 day ago' deleted",
+        );
+        let copy = root.path().join("copy");
+        let files = KeptFiles::open(&root.path().join("live")).unwrap();
+
+        let found = compare(&copy, files.live(), SystemTime::now()).unwrap();
+        restore_all(&files, &copy, &found.missing).unwrap();
+
+        assert_eq!(found.missing, ["link", "new/folder/lost"].map(PathBuf::from));
+        assert_eq!(found.changed, ["db-wal", "edited"].map(PathBuf::from));
+        assert_eq!(found.older, [PathBuf::from("deleted")]);
+        assert_eq!(shell(files.live(), "cat link new/folder/lost edited; ls -d d*"), "same\nlost\nnewer\ndb\n");
+        assert!(compare(&copy, files.live(), SystemTime::now()).unwrap().missing.is_empty());
+    }
 }

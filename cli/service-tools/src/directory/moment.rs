@@ -149,4 +149,4 @@ impl Freeze {
 }
 
 #[cfg(test)]
-mod tests;
+pub(super) mod tests;

@@ -68,7 +68,7 @@ pub(crate) fn print_fingerprints(directories: &[PathBuf]) -> Result<(), ToolErro
     write_fingerprints(directories, &mut output).and_then(|()| output.flush()).map_err(copy_error)
 }
 
-pub(super) fn write_fingerprints(directories: &[PathBuf], output: &mut impl io::Write) -> io::Result<()> {
+fn write_fingerprints(directories: &[PathBuf], output: &mut impl io::Write) -> io::Result<()> {
     for directory in directories {
         // The application keeps running. A file that is missing here is only copied once more.
         let files = WalkDir::new(directory).into_iter().flatten().filter(|entry| entry.file_type().is_file());
@@ -90,7 +90,7 @@ pub(crate) fn compare(directories: &[PathBuf]) -> Result<(), ToolError> {
     writeln!(io::stdout(), "{milliseconds}").map_err(copy_error)
 }
 
-pub(super) fn write_lists(directories: &[PathBuf], input: &mut impl BufRead) -> io::Result<SystemTime> {
+fn write_lists(directories: &[PathBuf], input: &mut impl BufRead) -> io::Result<SystemTime> {
     let mut last_write = UNIX_EPOCH;
     let mut lists = HashMap::new();
     for directory in directories {
@@ -213,4 +213,54 @@ fn outdated(files: &[&Fingerprint]) -> io::Error {
         files.len(),
         names.join(", ")
     ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::moment::tests::shell;
+    use super::*;
+
+    /// The old and the live directory after a takeover, and the copy of the old one without its unchanged files.
+    fn rescue(root: &Path) -> [PathBuf; 3] {
+        shell(
+            root,
+            "mkdir -p old/data/photos live; cd old/data; head -c 40M /dev/urandom >photos/large; echo first >edited
+            cp -a . ../../live/data; echo late >photos/lost; echo other 1<>edited; touch -r ../../live/data/edited edited",
+        );
+        let [old, live, copy] = ["old/data", "live/data", "copy"].map(|name| root.join(name));
+
+        let mut fingerprints = Vec::new();
+        write_fingerprints(std::slice::from_ref(&live), &mut fingerprints).unwrap();
+        write_lists(std::slice::from_ref(&old), &mut &*fingerprints).unwrap();
+
+        let left_out = LeftOut::read(std::slice::from_ref(&old)).unwrap();
+        assert_eq!(left_out.names, [PathBuf::from("./data/photos/large")].into());
+        shell(root, "cp -a old/data copy; rm copy/photos/large");
+        [old, live, copy]
+    }
+
+    /// K1
+    #[test]
+    fn copy_has_only_what_differs_and_is_completed_from_the_live_files() {
+        let root = tempfile::tempdir().unwrap();
+        let [old, live, copy] = rescue(root.path());
+
+        complete(&copy, &live).unwrap();
+
+        let list = r"find . -type f -not -name '.paasmaker*' -printf '%p %M %T@\n' -exec md5sum {} + | sort";
+        assert_eq!(shell(&copy, list), shell(&old, list));
+        assert!(!copy.join(LIST_FILE).exists());
+    }
+
+    #[test]
+    fn copy_is_not_completed_with_files_that_have_changed_since() {
+        let root = tempfile::tempdir().unwrap();
+        let [_, live, copy] = rescue(root.path());
+        shell(&live, "echo changed 1<>photos/large");
+
+        let error = complete(&copy, &live).unwrap_err();
+
+        assert!(error.to_string().contains("1 of the others, such as `photos/large`"), "{error}");
+        assert!(copy.join(LIST_FILE).exists());
+    }
 }

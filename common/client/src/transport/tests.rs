@@ -90,6 +90,27 @@ async fn client_fails_over_to_the_next_pacemaker_and_stays_with_it() {
     assert_eq!((busy.requests(), good.requests()), (1, 3));
 }
 
+/// K8
+#[tokio::test]
+async fn stale_answer_is_only_used_if_no_pacemaker_has_a_fresh_one_and_its_age_is_reported() {
+    const STALE_RESPONSE: &str = "HTTP/1.1 200 OK\r\npm-stale: it is 3m old\r\ncontent-length: 1\r\n\r\n1";
+    static NOTICES: parking_lot::Mutex<Vec<String>> = parking_lot::Mutex::new(Vec::new());
+    let stale = ScriptedServer::start(&[STALE_RESPONSE]).await;
+    let good = ScriptedServer::start(&[OK_RESPONSE]).await;
+
+    let mut answers: Vec<u32> = Vec::new();
+    for other in [good.url.as_str(), "http://127.0.0.1:1"] {
+        let mut transport = transport_to(&[&stale.url, other]);
+        transport.report_notice = Some(|text| NOTICES.lock().push(text.to_owned()));
+        for _ in 0..2 {
+            answers.push(transport.get("ask", "/", &NoQuery {}).await.unwrap());
+        }
+    }
+
+    assert_eq!(answers, [7, 7, 1, 1]);
+    assert_eq!(*NOTICES.lock(), ["warning: it is 3m old; no other pacemaker gave a newer answer"]);
+}
+
 #[tokio::test]
 async fn request_with_input_is_not_repeated_without_it() {
     let breaking = ScriptedServer::start(&[OK_RESPONSE, CLOSE]).await;

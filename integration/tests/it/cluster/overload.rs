@@ -53,6 +53,7 @@ impl Servers {
         for machine in 1..=3 {
             let machine_limits = Limits::new(machine)?;
             cluster.end_agent(machine).await?;
+            cluster.show_shortages_to(machine)?;
             machine_limits.contain(|| cluster.start_agent(machine))?;
             cluster.wait_all_joined().await?;
             limits.push(machine_limits);
@@ -129,11 +130,23 @@ impl Servers {
         reported
     }
 
+    /// Does what systemd would do for an agent that the kernel has killed to free memory.
+    fn restart_killed_agents(&mut self) -> Result<()> {
+        for (machine, limits) in (1..).zip(&self.limits) {
+            if self.cluster.all_agents_run_of(&[machine]).is_err() {
+                println!("the agent of machine {machine} was killed");
+                limits.contain(|| self.cluster.start_agent(machine))?;
+            }
+        }
+        Ok(())
+    }
+
     /// Lifts the limits after five minutes, and prints the recovery. Returns the broken promises.
-    async fn recover(&self, shortage: &str, before: Repairs) -> Result<Vec<String>> {
+    async fn recover(&mut self, shortage: &str, before: Repairs) -> Result<Vec<String>> {
         let reported = self.endure().await;
         self.limits.iter().try_for_each(Limits::lift)?;
         let lifted_at = Instant::now();
+        self.restart_killed_agents()?;
 
         let served = self.await_writes().await;
         let recovery = lifted_at.elapsed();
@@ -167,7 +180,7 @@ mod soak {
     /// K11
     #[tokio::test]
     async fn twenty_databases_serve_again_after_an_overload_without_needless_copies() -> Result<()> {
-        let servers = Servers::start().await?;
+        let mut servers = Servers::start().await?;
 
         let before = servers.count_repairs().await?;
         try_join_all(servers.limits.iter().map(Limits::starve_processors)).await?;

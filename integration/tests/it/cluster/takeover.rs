@@ -292,6 +292,46 @@ async fn writer_outlives_the_pacemakers_but_stops_before_its_standby_takes_over(
     Ok(())
 }
 
+/// K1, K2
+#[tokio::test]
+async fn old_data_waits_for_room_and_is_then_kept_without_the_unchanged_files() -> Result<()> {
+    require(&[need::REDIS]);
+    let mut shop = Shop::start(REDIS).await?;
+    shop.pm(&["run", "shop", "--", "sh", "-c", "head -c 100M /dev/urandom >/data/uploads/unchanged"]).await?;
+    let old = shop.prepare(wall_clock()).await?.primary;
+    let id = shop.cluster.application("shop").await?.id;
+    let [_, uploads] = eventually("no job runs", || shop.standbys()).await?;
+    let new = shop.cluster.machine_of(uploads.node.context("it has a standby")?)?;
+    let [old_data, new_data] = [old, new].map(|machine| shop.cluster.agent_data_dir(machine).display().to_string());
+
+    let mut faults = Faults::default();
+    faults.inject(&mut shop.cluster, old, Fault::CutOff).await?;
+    let lost = format!("head -c 60M /dev/urandom >{old_data}/heart/data/{id}/uploads/lost");
+    shop.cluster.run_on(old, "sh", &["-c", &lost]).await?.success()?;
+    let losses_with = async |shop: &Shop, words: &str| {
+        shop.pm(&["service", "losses", "shop"]).await.ok().filter(|text| text.contains(words))
+    };
+    eventually("the standby has taken over", || losses_with(&shop, "`uploads`")).await?;
+    let fill = format!("fallocate -l $(($(df -m --output=avail {new_data} | tail -n 1) - 330))M {new_data}/filler");
+    shop.cluster.run_on(new, "sh", &["-c", &fill]).await?.success()?;
+    faults.repair(&mut shop.cluster)?;
+
+    let status = async || shop.cluster.pm(&["cluster", "status"]).await.ok().map(|output| output.stdout);
+    let is_reported = |status: &String| status.contains("`shop` had before a takeover stays on node");
+    let reported = eventually("the rescue is refused", async || status().await.filter(is_reported)).await?;
+    ensure!(reported.contains("too full: they need 6"), "{reported}");
+    shop.cluster.run_on(new, "rm", &[&format!("{new_data}/filler")]).await?.success()?;
+    eventually("the copy has arrived", || losses_with(&shop, "missing  lost")).await?;
+
+    let copy = format!("uploads-node{}-1", shop.cluster.node(old)?);
+    shop.pm(&["service", "restore", "shop", "--swap", &copy, "--yes"]).await?;
+    let sizes =
+        shop.pm(&["run", "shop", "--", "stat", "-c%s", "/data/uploads/unchanged", "/data/uploads/lost"]).await?;
+    ensure!(sizes == "104857600\n62914560\n", "{sizes}");
+    shop.cluster.mark_passed();
+    Ok(())
+}
+
 mod soak {
     use super::*;
 

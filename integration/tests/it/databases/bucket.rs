@@ -1,6 +1,7 @@
 //! Backups in a bucket, on a server that speaks S3 and stores objects as files.
 
 mod changes;
+mod faults;
 
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -8,7 +9,6 @@ use std::path::{Path, PathBuf};
 use std::sync::mpsc;
 
 use anyhow::{Result, anyhow};
-use futures_util::TryFutureExt as _;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use hyper_util::server::conn::auto::Builder;
 use integration::{DevProcess, PmOutput, TestApp, eventually};
@@ -18,6 +18,7 @@ use s3s_fs::FileSystem;
 use serde_json::Value;
 use tokio::net::TcpListener;
 
+use self::faults::BucketFault;
 use super::read;
 use crate::support::deploy;
 
@@ -44,11 +45,13 @@ pub(crate) async fn serve_and_report(root: &Path, address: Ipv4Addr) -> Result<(
 
     let listener = TcpListener::bind((address, 0)).await?;
     let address = listener.local_addr()?;
+    let root = root.to_owned();
 
     tokio::spawn(async move {
         while let Ok((connection, _)) = listener.accept().await {
             let service = service.clone();
             let sender = sender.clone();
+            let root = root.clone();
             // The bucket `versioned` responds like a bucket that keeps versions. `like-r2` does so only for writes.
             let service = hyper::service::service_fn(move |request: hyper::Request<hyper::body::Incoming>| {
                 let path = request.uri().path();
@@ -58,10 +61,13 @@ pub(crate) async fn serve_and_report(root: &Path, address: Ipv4Addr) -> Result<(
                 }
                 let is_r2_write = path.starts_with("/like-r2/") && request.method() == hyper::Method::PUT;
                 let version = if path.starts_with("/versioned/") || is_r2_write { "4" } else { "null" };
-                hyper::service::Service::call(&service, request).map_ok(move |mut response| {
+                let fault = BucketFault::of(&root, &request);
+                let response = hyper::service::Service::call(&service, request);
+                async move {
+                    let mut response = fault.apply(response).await?;
                     response.headers_mut().insert("x-amz-version-id", hyper::header::HeaderValue::from_static(version));
-                    response
-                })
+                    Ok::<_, s3s::HttpError>(response)
+                }
             });
             tokio::spawn(async move {
                 let server = Builder::new(TokioExecutor::new());

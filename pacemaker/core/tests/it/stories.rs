@@ -11,6 +11,7 @@ mod bucket_encryption;
 mod buckets;
 mod builds;
 mod certificates;
+mod cut_links;
 mod data_jobs;
 mod deleted_servers;
 mod deletion;

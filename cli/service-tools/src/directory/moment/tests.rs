@@ -9,7 +9,7 @@ use std::process::{Command, Stdio};
 use super::*;
 use crate::directory::transfer::install;
 
-pub(super) fn shell(directory: &Path, script: &str) -> String {
+pub(in crate::directory) fn shell(directory: &Path, script: &str) -> String {
     let output = Command::new("bash").args(["-ec", script]).current_dir(directory).output().unwrap();
     assert!(output.status.success(), "{output:?}");
     String::from_utf8_lossy(&output.stdout).into_owned()
@@ -191,6 +191,37 @@ fn rounds_carry_only_the_changes_and_the_copy_stays_exact() {
     assert_eq!(standby.take_over(), standby.list("live"));
     let blocks = |name| fs::metadata(standby.path(name)).unwrap().blocks();
     assert!(blocks("other/data/sparse") < 1_000 && blocks("other/data/punched") < 2_500);
+}
+
+/// K9
+#[test]
+fn takeover_does_not_wait_for_a_round_whose_leader_is_lost() {
+    let standby = Standby::of("echo text >file");
+    standby.round();
+    let (silent_input, _leader) = io::pipe().unwrap();
+    let orphan = standby.open();
+    let round = std::thread::spawn(move || orphan.receive(orphan.yielding(silent_input), io::sink()));
+
+    let files = standby.take_over();
+
+    assert_eq!(files, standby.list("live"));
+    assert_eq!(round.join().unwrap().unwrap_err().to_string(), "another task has taken over the copy");
+}
+
+/// K1
+#[test]
+fn copy_that_cannot_fit_is_refused_before_its_first_block() {
+    let standby = Standby::of("head -c 300000 /dev/urandom >file");
+    let mut too_large = Vec::new();
+    write(&mut too_large, &stream::Message::Size(u64::MAX / 2)).unwrap();
+
+    let error = standby.open().receive(&*too_large, io::sink()).unwrap_err();
+    let next_round = standby.send();
+
+    assert!(error.to_string().contains("too full: they need"), "{error}");
+    let mut messages = &*next_round;
+    let [_reset, size] = [(); 2].map(|()| read::<stream::Message>(&mut messages).unwrap());
+    assert!(matches!(size, stream::Message::Size(300_000..400_000)));
 }
 
 #[test]

@@ -10,7 +10,8 @@ use common::manifest::service::POSTGRES;
 use common::time::{Span, Timestamp};
 use common::workspace::PREVIEW_OF;
 use pacemaker_core::command::{
-    Command, CreateWorkspace, Deploy, OrderRecovery, PlanBackups, RecordArchive, RecordRecovery, RejectionCode,
+    AcceptLosses, Command, CreateWorkspace, Deploy, OrderRecovery, PlanBackups, RecordArchive, RecordRecovery,
+    RejectionCode,
 };
 use pacemaker_core::data::archives::plans::{ArchiveGoal, archive_goal};
 use pacemaker_core::data::archives::{ArchiveEvent, recovery};
@@ -21,7 +22,7 @@ use pacemaker_core::packages::stored::referenced_packages;
 use pacemaker_core::records::backups::archives::{Archive, Chain, LogHead};
 use pacemaker_core::records::backups::{Backup, BackupLocation};
 use pacemaker_views::data::archives::plans::{files_to_merge, needs_base};
-use pacemaker_views::data::backups::failing::problems_of_backups;
+use pacemaker_views::data::lost_writes::problems_of_losses;
 use pacemaker_views::notifications::alerts;
 
 use super::lost_data::{SHOP, lead_for, lose_node, name, order_task, shop};
@@ -136,12 +137,36 @@ fn archive_gap_is_reported_and_recovery_to_a_time_within_it_is_refused() {
     record_event(&mut world, ArchiveEvent::Gap);
     base(&mut world);
 
-    let problems = problems_of_backups(&world.state, world.now).join("\n");
-    assert!(problems.contains("was not archived"), "{problems}");
+    let problems = problems_of_losses(&world.state, world.now).join("\n");
+    assert!(problems.contains(&format!("between {} and {}", Timestamp(time_in_gap.0 - 1), world.now)), "{problems}");
+    assert!(alerts::alerts(&world.state, world.now).iter().any(|alert| alert.notification.text.contains("has a gap")));
     assert_eq!(view(&world).windows.len(), 2);
 
     let refusal = world.apply(&Command::OrderRecovery(recovery(time_in_gap)));
     assert_eq!(refusal.unwrap_err().code, RejectionCode::Invalid);
+}
+
+/// K12
+#[test]
+fn recovery_ends_before_a_lost_file_and_the_gap_is_reported_until_it_is_accepted() {
+    let mut world = running_world(3);
+    base(&mut world);
+    for _ in 0..3 {
+        run_archive_round(&mut world, MINUTE);
+    }
+    let files = archive(&world).chains[0].files.clone();
+
+    record_event(&mut world, ArchiveEvent::Damaged(files[2].clone()));
+
+    let copies = copies::copies_of(&world.state, &world.state.applications()[&SHOP], &name());
+    assert_eq!(copies.last().unwrap().at, Some(files[1].at));
+    assert_eq!(view(&world).latest, Some(files[1].at));
+    assert!(needs_base(archive(&world), world.now));
+    assert_eq!(archive(&world).chains[0].files, files, "the bucket may get the file back");
+
+    assert_eq!(problems_of_losses(&world.state, world.now).len(), 1);
+    world.apply(&Command::AcceptLosses(AcceptLosses { application: SHOP, until: world.now })).unwrap();
+    assert_eq!(problems_of_losses(&world.state, world.now), [""; 0]);
 }
 
 #[test]

@@ -144,6 +144,9 @@ fn copy_that_is_too_old_waits_for_a_person_and_the_primary_continues_when_it_is_
     assert!(!fixture.is_taken_over());
     assert!(problems[0].contains("because the copy of `uploads` is"), "{problems:?}");
     assert!(problems[0].contains("`pm service takeover hello uploads`"), "{problems:?}");
+    fixture.world.reports.now = fixture.world.now;
+    let explanation = fixture.world.explain(HELLO).lines.concat();
+    assert!(explanation.contains("cannot take over by itself now"), "{explanation}");
 
     fixture.fences.repair(&mut fixture.world, PRIMARY);
     fixture.run_for(5_000);

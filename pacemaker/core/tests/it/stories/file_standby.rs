@@ -8,8 +8,8 @@ use common::instance::InstanceState;
 use common::node::Role;
 use common::time::Span;
 use pacemaker_core::command::{
-    Command, DrainNode, MoveFiles, OrderBackup, RecordBackup, RecordLoaded, RecordRescue, RegisterNode, Rejection,
-    RemoveNode, Restart, SetStandby, StepFileStandby, TakeOver, UndrainNode,
+    AcceptLosses, Command, DrainNode, MoveFiles, OrderBackup, RecordBackup, RecordLoaded, RecordRescue, RegisterNode,
+    Rejection, RemoveNode, Restart, SetStandby, StepFileStandby, TakeOver, UndrainNode,
 };
 use pacemaker_core::data::backups::{self, BackupTask};
 use pacemaker_core::data::standbys::files::takeover::due_rescue;
@@ -17,6 +17,8 @@ use pacemaker_core::data::standbys::files::{FileStandbyStep, active_standby};
 use pacemaker_core::lookups::file_nodes;
 use pacemaker_core::records::backups::BackupLocation;
 use pacemaker_core::records::replication::FileStandby;
+use pacemaker_views::data::backups::replaced::expired_backups;
+use pacemaker_views::data::lost_writes::problems_of_losses;
 use pacemaker_views::data::moves::{self, draining};
 use pacemaker_views::data::problems_of_data;
 use pacemaker_views::data::standbys::files::explain::problems_of_file_standbys;
@@ -143,6 +145,39 @@ fn only_a_user_lets_a_standby_take_over_and_the_old_files_become_a_backup() {
     let backups = &world.state.applications()[&HELLO].backups[&uploads()].kept;
     assert!(backups[0].expires.is_some() && backups[0].copy.is_some(), "{backups:?}");
     copy_to(&mut world, PRIMARY);
+}
+
+/// K2
+#[test]
+fn lost_writes_stay_in_the_status_and_their_copy_is_kept_until_someone_accepts_that() {
+    let mut world = with_standby(1);
+    let (_, copied_at) = record(&world).complete.unwrap();
+    lose_primary(&mut world);
+    let last_write = Some(world.now);
+    take_over(&mut world).unwrap();
+    world.run_for(2_000);
+    end_step(&mut world, Ok(()));
+    await_running_on(&mut world, STANDBY);
+    end_step(&mut world, Ok(()));
+    bring_back(&mut world);
+    world.eventually("its old instances are gone", 30_000, |world| due_rescue(&world.state, HELLO, PRIMARY).is_some());
+
+    let sizes = BTreeMap::from([(uploads(), 7)]);
+    let rescue = RecordRescue { application: HELLO, from: PRIMARY, to: STANDBY, sizes, last_write };
+    world.apply(&Command::RecordRescue(rescue)).unwrap();
+    world.now = world.now.after(Span::seconds(30 * 24 * 3_600));
+    let accept = |until| Command::AcceptLosses(AcceptLosses { application: HELLO, until });
+    world.apply(&accept(copied_at)).unwrap();
+
+    let problems = problems_of_losses(&world.state, world.now).concat();
+    assert!(problems.contains(&format!("between {copied_at}")) && problems.contains("`uploads-node1-1`"), "{problems}");
+    assert_eq!(Some(world.state.applications()[&HELLO].backups[&uploads()].kept[0].data_time()), last_write);
+    assert_eq!(expired_backups(&world.state, world.now), []);
+
+    world.apply(&accept(world.now)).unwrap();
+    assert_eq!(problems_of_losses(&world.state, world.now), [""; 0]);
+    assert_eq!(expired_backups(&world.state, world.now), []);
+    assert_eq!(expired_backups(&world.state, world.now.after(Span::seconds(24 * 3_600))).len(), 1);
 }
 
 #[test]

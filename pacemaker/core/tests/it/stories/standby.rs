@@ -1,6 +1,7 @@
 //! The leader's decisions about a database with a standby.
 
 mod exchange;
+mod half_broken;
 mod minor_updates;
 mod software;
 mod switchover;
@@ -27,6 +28,15 @@ use crate::generators::node;
 use crate::world::{Behaviour, World};
 
 const SERVER: ApplicationId = ApplicationId(2);
+
+/// Gives a node a zone, and these versions of PostgreSQL and ICU.
+pub(super) fn describe_postgres(world: &mut World, id: NodeId, zone: &str, versions: [&str; 2]) {
+    let mut description = node(id.0, &[Role::Heart, Role::Router]);
+    let versions = versions.into_iter().chain([LATEST]).map(str::to_owned).collect();
+    description.runtimes.insert(PluginName::parse("paasmaker.server.postgres").unwrap(), versions);
+    description.zone = Some(zone.to_owned());
+    world.apply(&Command::RegisterNode(RegisterNode { description })).unwrap();
+}
 
 /// A cluster whose database wants a standby, and what its leader has seen of the servers.
 struct Fixture {
@@ -70,11 +80,7 @@ impl Fixture {
     }
 
     fn describe(&mut self, id: NodeId, zone: &str, versions: [&str; 2]) {
-        let mut description = node(id.0, &[Role::Heart, Role::Router]);
-        let versions = versions.into_iter().chain([LATEST]).map(str::to_owned).collect();
-        description.runtimes.insert(PluginName::parse("paasmaker.server.postgres").unwrap(), versions);
-        description.zone = Some(zone.to_owned());
-        self.world.apply(&Command::RegisterNode(RegisterNode { description })).unwrap();
+        describe_postgres(&mut self.world, id, zone, versions);
     }
 
     fn epoch(&self) -> u64 {

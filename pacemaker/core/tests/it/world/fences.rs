@@ -28,6 +28,8 @@ pub(crate) struct Fences {
     off: BTreeSet<NodeId>,
     /// Machines that neither ask for leases nor grant them, because of the network.
     pub(crate) unreachable: BTreeSet<NodeId>,
+    /// Pairs of machines that cannot reach each other, each in both orders.
+    pub(crate) broken_links: BTreeSet<(NodeId, NodeId)>,
     /// Decisions on their way through the log.
     proposals: Vec<(Timestamp, Command)>,
     /// The longest time that a decision takes.
@@ -140,6 +142,7 @@ impl Fences {
             let is_granted = self
                 .processes
                 .iter_mut()
+                .filter(|(other, _)| !self.broken_links.contains(&(node, **other)))
                 .any(|(other, grants)| !self.unreachable.contains(other) && grants.grant(request, world.now));
             if is_granted {
                 self.leases.insert((node, application), (role.epoch, world.now.after(fences.lease)));
