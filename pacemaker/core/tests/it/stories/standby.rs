@@ -6,6 +6,7 @@ mod minor_updates;
 mod software;
 mod switchover;
 
+use common::application::VersionSpec;
 use common::id::{ApplicationId, NodeId, PluginName};
 use common::manifest::runtime::LATEST;
 use common::manifest::service::POSTGRES;
@@ -49,8 +50,12 @@ struct Fixture {
 
 impl Fixture {
     fn new() -> Self {
-        let (mut world, spec) = shop(1, POSTGRES);
-        world.deploy(&spec, Behaviour::Good, true).unwrap();
+        let (world, spec) = shop(1, POSTGRES);
+        Self::deploy(world, &spec)
+    }
+
+    fn deploy(mut world: World, spec: &VersionSpec) -> Self {
+        world.deploy(spec, Behaviour::Good, true).unwrap();
         lead_for(&mut world, 10_000);
         let wanted = SetStandby { application: SHOP, service: name(), is_wanted: true, is_automatic: None };
         world.apply(&Command::SetStandby(wanted)).unwrap();

@@ -9,6 +9,7 @@ use pacemaker_views::cluster::conditions::NodeConditions;
 use pacemaker_views::cluster::links::client_nodes;
 
 use super::*;
+use crate::stories::files::with_files;
 
 impl Fixture {
     fn overload(&mut self, nodes: &[NodeId]) {
@@ -46,7 +47,11 @@ impl Fixture {
 /// K4
 #[test]
 fn database_follows_its_application_at_most_once_in_ten_minutes() {
-    let mut fixture = Fixture::new();
+    // Its files keep the application on one node.
+    let (world, spec) = shop(1, POSTGRES);
+    let files = with_files();
+    let services = [files.services.clone(), spec.services].concat();
+    let mut fixture = Fixture::deploy(world, &VersionSpec { services, ..files });
     let others = Vec::from_iter((1..=3).map(NodeId).filter(|node| *node != fixture.client()));
     let [first, second] = others[..] else { panic!("{others:?}") };
     if fixture.primary != first {
