@@ -54,6 +54,10 @@ pub(super) fn run(task: ClientTask, path: &Path, selector: &DataSelector) -> Res
         (ClientTask::Backup, ..) => export::back_up(path, selector.tolerate),
         (ClientTask::Import, ..) => import(path),
         (ClientTask::Load, _, Some(number)) => open(path)?.load(number, unpack),
+        (ClientTask::Load, Some(kept), None) => {
+            let files = open(path)?;
+            unchanged::complete(&files.replaced_path(kept), files.live()).map_err(replace_error)
+        }
         (ClientTask::Test, ..) => open(path)?.with_scratch(|scratch| {
             unpack(scratch)?;
             let files = count_files(scratch).map_err(|error| failed(format!("could not count the files: {error}")))?;

@@ -7,6 +7,7 @@
 //! database costs a few queries, and neither a file nor a log entry.
 
 mod chain;
+mod damage;
 pub(super) mod index;
 pub(super) mod recovery;
 
@@ -27,8 +28,10 @@ use pacemaker_views::data::archives::plans::{archived_services, needs_base};
 use pacemaker_views::protection;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 
 use self::chain::{ServiceKey, archive_command, head_at};
+use self::damage::LostFileChecks;
 use super::BackupRunner;
 use super::gzip::compress_in_parallel;
 use super::progress::Progress;
@@ -67,6 +70,7 @@ pub(crate) struct ArchivedService {
     indexed: Option<Vec<Chain>>,
     /// Only a base backup counts as progress before its end. Log that takes long makes the archive old.
     progress: Progress,
+    lost_files: LostFileChecks,
 }
 
 /// Why the last base backup failed, and when to try again.
@@ -88,6 +92,7 @@ impl Duty for Archiver {
             base_failure: None,
             indexed: None,
             progress: Progress::new(),
+            lost_files: LostFileChecks::default(),
         };
         archived_services(state).into_iter().map(|key| (key.clone(), task(key))).collect()
     }
@@ -182,7 +187,9 @@ impl Archiver {
             self.runner.propose_or_log(archive_command(&key, status)).await;
         };
 
-        progress.watch(Box::pin(self.run_round(task)), report).await?;
+        let outcome = progress.watch(Box::pin(self.run_round(task)), report).await;
+        self.runner.check_lost_files(&key, &mut task.lost_files).await;
+        outcome?;
         // The problem is over once a round is in time again.
         stall.into_inner().map_or(Ok(()), |reason| Err(io::Error::other(reason)))
     }
@@ -200,7 +207,7 @@ impl Archiver {
         // Extend the chain up to the newest point. Otherwise, the archive of an idle database would end before it.
         let point = runner.context.read(|state| protection::newest_point(state, key.0));
         let extended = runner.extend(key, &reader, point).await;
-        // Write the index before a base backup, which may take hours: merged files are deleted meanwhile.
+        // Merged files are deleted, so the index must not wait for a base backup.
         runner.write_index(key, &mut task.indexed).await?;
 
         let now = runner.context.replica.now();
@@ -212,7 +219,7 @@ impl Archiver {
             && let Ok(_permit) = self.bases.try_acquire()
         {
             let delay = ROUND_INTERVAL.get().saturating_mul(task.failure_count).min(BASE_DELAY_MAX);
-            let failure = self.begin_chain(key, &reader, &task.progress).await.err();
+            let failure = self.begin_chain(key, &reader, &task.progress, &mut task.indexed).await.err();
             task.base_failure =
                 failure.map(|error| BaseFailure { reason: error.to_string(), retry_at: Instant::now() + delay });
         }
@@ -240,7 +247,36 @@ impl Archiver {
         1 << quarter.clamp(WAITING_MEGABYTES_MIN, WAITING_MEGABYTES_MAX).ilog2()
     }
 
-    async fn begin_chain(&self, key: &ServiceKey, reader: &WalReader, progress: &Progress) -> io::Result<()> {
+    /// Continues the previous chain until `is_done`, because a base backup may take hours. Reports its failures.
+    async fn extend_meanwhile(&self, key: &ServiceKey, indexed: &mut Option<Vec<Chain>>, is_done: &CancellationToken) {
+        let runner = &self.runner;
+        let report = |failure| runner.propose_or_log(archive_command(key, ArchiveEvent::Status(failure)));
+        let mut failure_count = 0;
+
+        while is_done.run_until_cancelled(host::delay(ROUND_INTERVAL.get())).await.is_some() {
+            let extending = async {
+                runner.extend(key, &runner.wal_reader(key).await?, None).await?;
+                runner.write_index(key, indexed).await
+            };
+            match Progress::new().watch(Box::pin(extending), |reason| report(Some(reason))).await {
+                Ok(()) => failure_count = 0,
+                Err(error) => {
+                    failure_count += 1;
+                    if failure_count == FAILURES_REPORTED {
+                        report(Some(error.to_string())).await;
+                    }
+                }
+            }
+        }
+    }
+
+    async fn begin_chain(
+        &self,
+        key: &ServiceKey,
+        reader: &WalReader,
+        progress: &Progress,
+        indexed: &mut Option<Vec<Chain>>,
+    ) -> io::Result<()> {
         let runner = &self.runner;
         runner.check_archive_space().await?;
         let (bytes, end) = reader.base().await?;
@@ -249,8 +285,13 @@ impl Archiver {
         let bytes = bytes.inspect_ok(move |part| {
             counter.fetch_add(part.len() as u64, Ordering::Relaxed);
         });
-        let mut base =
-            runner.store_file(key, compress_in_parallel(progress.counting(bytes.boxed())), Timestamp(0)).await?;
+        let is_stored = CancellationToken::new();
+        let storing = async {
+            let _stored = is_stored.drop_guard_ref();
+            runner.store_file(key, compress_in_parallel(progress.counting(bytes.boxed())), Timestamp(0)).await
+        };
+        let (base, ()) = tokio::join!(storing, self.extend_meanwhile(key, indexed, &is_stored));
+        let mut base = base?;
         base.restored_size = Some(size.load(Ordering::Relaxed));
 
         let ended = async {

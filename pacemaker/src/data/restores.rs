@@ -23,6 +23,7 @@ use futures_util::{StreamExt as _, stream};
 use pacemaker_core::State;
 use pacemaker_core::command::{Command, RecordIncompleteRestore};
 use pacemaker_core::data::jobs::{self, DueOrder};
+use pacemaker_core::data::lost_writes::has_number;
 use pacemaker_core::data::moves;
 use pacemaker_core::records::backups::orders::OrderKind;
 use pacemaker_core::records::backups::{Backup, BackupLocation};
@@ -292,10 +293,22 @@ impl BackupRunner {
             let args = ["load", "--keep", &loaded_argument];
             self.watching_disk(due, self.feed_backup(Attempt { due, tried }, &args, backup)).await?;
         }
+        // The copy from a takeover may lack files. Adding them takes long and can fail, so the application still runs.
+        if self.is_from_takeover(due, backup) && !self.is_loaded(due) {
+            let args = ["load", "--with", &loaded_argument];
+            self.run_task(Attempt { due, tried }, &args, stream::empty().boxed()).await?;
+        }
 
         self.switch(due).await?;
         let args = ["swap", "--with", &loaded_argument, "--keep", &keep_argument];
         self.run_task(Attempt { due, tried }, &args, stream::empty().boxed()).await.map(parse_replaced)
+    }
+
+    fn is_from_takeover(&self, due: &DueOrder, backup: &Backup) -> bool {
+        self.context.read(|state| {
+            let owner = state.applications().get(&due.application);
+            owner.is_some_and(|owner| owner.file_standby.losses.iter().any(|loss| has_number(backup, loss.number)))
+        })
     }
 
     /// True if an earlier attempt has loaded all data.

@@ -145,8 +145,12 @@ impl FileStandbys {
                 (FileStandbyStep::Copied(copy, began), frozen)
             }
             Err(failure) => {
-                // A copy on another node would only add to an overload.
-                if failure.node == copy.node && !runner.leader.conditions().has_overloaded(&[from, copy.node]) {
+                // A copy on another node would only add to an overload, unless this node is dead.
+                let conditions = runner.leader.conditions();
+                let is_silent = replica.read(|state| state.is_silent(copy.node));
+                let may_be_slow =
+                    conditions.has_overloaded(&[copy.node]) || (conditions.has_overloaded(&[from]) && !is_silent);
+                if failure.node == copy.node && !may_be_slow {
                     rounds.failure_count += 1;
                 }
                 // A client that fails does not report its freeze, which may have lasted for the whole round.

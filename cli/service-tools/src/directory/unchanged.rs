@@ -158,7 +158,13 @@ fn read_list(directory: &Path) -> io::Result<Vec<Fingerprint>> {
 pub(super) struct LeftOut {
     /// Their names in the copy.
     pub(super) names: HashSet<PathBuf>,
+    /// The disk space that they use.
     pub(super) bytes: u64,
+}
+
+/// The disk space that a file of this length uses on most file systems.
+pub(super) const fn disk_bytes(length: u64) -> u64 {
+    length.next_multiple_of(4096)
 }
 
 impl LeftOut {
@@ -169,7 +175,7 @@ impl LeftOut {
             let top = Path::new(".").join(directory.file_name().unwrap_or_default());
             for file in read_list(directory)? {
                 left_out.names.insert(top.join(file.name));
-                left_out.bytes += file.size;
+                left_out.bytes += disk_bytes(file.size);
             }
         }
         Ok(left_out)

@@ -72,11 +72,13 @@ pub enum ArchiveEvent {
     Discarded,
     /// This file is missing or damaged in its bucket.
     Damaged(Backup),
+    /// The bucket has that file again.
+    Repaired(Backup),
 }
 
 impl LogCommand for RecordArchive {
     fn needs(&self) -> Option<Feature> {
-        if matches!(*self.event, ArchiveEvent::Damaged(_)) {
+        if matches!(*self.event, ArchiveEvent::Damaged(_) | ArchiveEvent::Repaired(_)) {
             return Some(Feature::DamagedArchives);
         }
         (*self.event == ArchiveEvent::Discarded).then_some(Feature::PreviewsWithoutBackups)
@@ -94,7 +96,8 @@ impl LogCommand for RecordArchive {
             | ArchiveEvent::Ended
             | ArchiveEvent::Status(_)
             | ArchiveEvent::Discarded
-            | ArchiveEvent::Damaged(_) => None,
+            | ArchiveEvent::Damaged(_)
+            | ArchiveEvent::Repaired(_) => None,
             ArchiveEvent::Indexed(location) => {
                 buckets::record_object(change.state, location);
                 None
@@ -121,7 +124,9 @@ impl LogCommand for RecordArchive {
         if let Some(backups) = backups_mut(change, self.application, &self.service) {
             record_event(&mut backups.archive, &self.event, now);
             let expired = expired_chains(backups, now);
-            backups.archive.chains.drain(..expired);
+            let Archive { chains, damages, .. } = &mut backups.archive;
+            chains.drain(..expired);
+            damages.retain(|damage| chains.iter().any(|chain| chain.since() == damage.chain_since));
             if backups.archive.chains.is_empty() {
                 backups.archive.tested = None;
             }
@@ -174,7 +179,7 @@ fn record_event(archive: &mut Archive, event: &ArchiveEvent, now: Timestamp) {
         ArchiveEvent::Found(chains) if is_behind(archive, chains) => {
             archive.chains = chains.clone();
             archive.head = None;
-            archive.damage = None;
+            archive.damages.clear();
         }
         ArchiveEvent::Found(_) => {}
         ArchiveEvent::Discarded => {
@@ -182,23 +187,32 @@ fn record_event(archive: &mut Archive, event: &ArchiveEvent, now: Timestamp) {
             archive.head = None;
             archive.gap = None;
             archive.failure = None;
-            archive.damage = None;
+            archive.damages.clear();
         }
         ArchiveEvent::Damaged(file) => record_damage(archive, file, now),
+        ArchiveEvent::Repaired(file) => {
+            let repaired = archive.chains.iter().find(|chain| chain.files.contains(file)).map(Chain::since);
+            archive.damages.retain(|damage| Some(damage.chain_since) != repaired);
+        }
         ArchiveEvent::Status(failure) => {
             archive.failure = failure.as_deref().map(truncate_message);
         }
     }
 }
 
-/// Ends the newest chain before a lost file. Older chains are never chosen by default, so they need no mark.
+/// Ends a chain before a lost file.
 fn record_damage(archive: &mut Archive, file: &Backup, now: Timestamp) {
-    let Some(chain) = archive.chains.last() else { return };
-    let Some(intact_files) = archive.intact_files(chain).iter().position(|listed| listed == file) else { return };
+    let found = archive
+        .chains
+        .iter()
+        .find_map(|chain| Some((chain.since(), archive.intact_files(chain).iter().position(|listed| listed == file)?)));
+    let Some((chain_since, intact_files)) = found else { return };
 
-    archive.damage = Some(ChainDamage { chain_since: chain.since(), intact_files });
-    archive.head = None;
-    archive.gap = Some(now);
+    archive.damages.retain(|damage| damage.chain_since != chain_since);
+    archive.damages.push(ChainDamage { chain_since, intact_files, at: now, is_accepted: false });
+    if archive.chains.last().map(Chain::since) == Some(chain_since) {
+        archive.head = None;
+    }
 }
 
 /// Counts the oldest chains that are too old, or exceed the limits. The newest chain only expires if backups are

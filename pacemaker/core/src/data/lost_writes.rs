@@ -49,6 +49,9 @@ impl LogCommand for AcceptLosses {
         }
         for backups in change.application(self.application).into_iter().flat_map(|owner| owner.backups.values_mut()) {
             backups.archive.gap.take_if(|noticed| *noticed <= self.until);
+            for damage in backups.archive.damages.iter_mut().filter(|damage| damage.at <= self.until) {
+                damage.is_accepted = true;
+            }
         }
         Ok(Outcome::Done)
     }

@@ -46,7 +46,7 @@ pub fn copies_of(state: &State, application: &Application, service: &ServiceName
         }
     }));
     let archive = &backups.archive;
-    let intact_files = archive.chains.last().map(|chain| archive.intact_files(chain)).filter(|files| !files.is_empty());
+    let intact_files = archive.usable_chains().next().map(|chain| archive.intact_files(chain));
     copies.extend(intact_files.map(|files| DataCopy {
         is_proven: archive.tested.as_ref().map(|test| test.failure.is_none()),
         ..stored_copy(state, CopyKind::Archive, files)

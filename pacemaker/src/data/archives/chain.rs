@@ -6,13 +6,11 @@ use std::sync::Arc;
 
 use common::api::backups::BackupReason;
 use common::id::{ApplicationId, ServiceName};
-use common::protocol::Feature;
 use common::time::Timestamp;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use pacemaker_core::State;
 use pacemaker_core::command::{Command, RecordArchive, RecordBackup};
 use pacemaker_core::data::archives::ArchiveEvent;
-use pacemaker_core::data::backups::nightly;
 use pacemaker_core::data::jobs::DueOrder;
 use pacemaker_core::lookups::copies;
 use pacemaker_core::records::backups::archives::{Archive, Chain, LogHead, unpacked_log_bytes};
@@ -23,7 +21,6 @@ use pacemaker_views::data::archives::plans::{archived_bytes, files_to_merge, is_
 use pacemaker_views::data::backups::nightly::NO_SPACE;
 
 use crate::data::BackupRunner;
-use crate::data::bucket::is_lost;
 use crate::data::gzip::compress;
 use crate::services::{Content, LogState, ServiceError, Transfer, WalReader};
 
@@ -205,22 +202,6 @@ impl BackupRunner {
             }
         });
         contents.flatten().boxed()
-    }
-
-    /// Ends a chain before a file that its bucket has lost, so that the next recovery stops there, and a new chain begins.
-    async fn record_if_lost(&self, file: Backup, error: &io::Error) {
-        if !is_lost(error) || !matches!(file.place, BackupLocation::Bucket { .. }) {
-            return;
-        }
-
-        let key = self.context.read(|state| {
-            let (application, service, _) = nightly::all_backups(state)
-                .find(|(.., backups)| backups.archive.files().any(|listed| *listed == file))?;
-            state.supports(Feature::DamagedArchives).then(|| (application.id, service.clone()))
-        });
-        if let Some(key) = key {
-            self.propose_or_log(archive_command(&key, ArchiveEvent::Damaged(file))).await;
-        }
     }
 
     /// Stores bytes where backups are kept.

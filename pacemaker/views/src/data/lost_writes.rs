@@ -11,7 +11,7 @@ use pacemaker_core::lookups::automatic_takeovers::whole_application;
 use pacemaker_core::notifications::alert::Alert;
 use pacemaker_core::records::applications::Application;
 use pacemaker_core::records::backups::Backup;
-use pacemaker_core::records::backups::archives::Archive;
+use pacemaker_core::records::backups::archives::{Archive, Chain};
 use pacemaker_core::records::replication::TakeoverLoss;
 
 use crate::notifications::alert::alert;
@@ -28,7 +28,10 @@ pub fn losses_of(state: &State, application: &Application, now: Timestamp) -> Ve
             losses.extend(owner.directory_names().map(|directory| takeover_view(state, owner, directory, loss)));
         }
     }
-    losses.extend(application.backups.iter().filter_map(|(service, backups)| gap_view(service, &backups.archive, now)));
+    for (service, backups) in &application.backups {
+        losses.extend(gap_view(service, &backups.archive, now));
+        losses.extend(damage_views(service, &backups.archive));
+    }
 
     losses.sort_by_key(|loss| loss.at);
     losses
@@ -159,12 +162,23 @@ fn takeover_view(state: &State, owner: &Application, directory: &ServiceName, lo
 fn gap_view(service: &ServiceName, archive: &Archive, now: Timestamp) -> Option<LossView> {
     let at = archive.gap.filter(|at| now.since(*at) < RECOVERY_WINDOW)?;
     let (before, after): (Vec<_>, Vec<_>) = windows(archive).into_iter().partition(|window| window.from < at);
-    let damaged_since = archive.damage.map(|damage| damage.chain_since);
-    let since = before.last().map(|window| window.until).or(damaged_since).unwrap_or(at);
-    let until = after.first().map(|window| window.from);
+    let since = before.last().map_or(at, |window| window.until);
+    Some(archive_loss(service, at, since, after.first().map(|window| window.from)))
+}
 
+/// The times that an archive has lost with files of its bucket, unless someone has accepted that.
+fn damage_views(service: &ServiceName, archive: &Archive) -> impl Iterator<Item = LossView> {
+    archive.chains.iter().filter_map(move |chain| {
+        let damage = archive.damage_of(chain).filter(|damage| !damage.is_accepted)?;
+        let since = archive.intact_files(chain).last().map_or(damage.chain_since, |file| file.at);
+        let until = archive.usable_chains().map(Chain::since).filter(|next| *next > damage.chain_since).min();
+        Some(archive_loss(service, damage.at, since, until))
+    })
+}
+
+fn archive_loss(service: &ServiceName, at: Timestamp, since: Timestamp, until: Option<Timestamp>) -> LossView {
     let end = until.map_or_else(|| "its next base backup".to_owned(), |until| until.to_string());
-    Some(LossView {
+    LossView {
         service: service.clone(),
         kind: LossKind::ArchiveGap,
         at,
@@ -176,5 +190,5 @@ fn gap_view(service: &ServiceName, archive: &Archive, now: Timestamp) -> Option<
             "The archive of `{service}` has a gap, because a part of its log is lost: \
              the times between {since} and {end} cannot be recovered."
         ),
-    })
+    }
 }

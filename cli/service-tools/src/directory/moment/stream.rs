@@ -20,7 +20,7 @@ use serde::{Deserialize, Serialize};
 use super::tracker::{Index, Tracker};
 use super::{Block, Entry, FROZEN_BUFFER_BYTES, Freeze, freeze_too_short, while_frozen};
 use crate::directory::part::Part;
-use crate::directory::unchanged::LeftOut;
+use crate::directory::unchanged::{LeftOut, disk_bytes};
 
 /// Identifies a copy.
 #[derive(Clone, Copy, Default, Serialize, Deserialize)]
@@ -173,7 +173,7 @@ impl<W: Write> Sender<W> {
         // Measuring visits every file once more, so ordinary rounds do without it.
         if was_full.is_some_and(|was_full| was_full || !is_known) {
             let total: u64 = parts.iter().map(|part| host::directory_size(&part.path())).sum();
-            let present: u64 = index.file_sizes().values().sum();
+            let present: u64 = index.file_sizes().values().map(|size| disk_bytes(*size)).sum();
             write(&mut output, &Message::Size(total.saturating_sub(left_out.bytes).saturating_sub(present)))?;
             output.flush()?;
         }

@@ -18,8 +18,7 @@ pub struct Archive {
     pub head: Option<LogHead>,
     /// Why archiving fails.
     pub failure: Option<String>,
-    /// When the leader last found that log was lost: the server had deleted it too early, or the bucket has lost a file.
-    /// None once someone has accepted that.
+    /// When the leader last found that the server had deleted its log too early. None once someone has accepted that.
     pub gap: Option<Timestamp>,
     /// The last recovery.
     pub recovery: Option<RecoveryView>,
@@ -29,9 +28,9 @@ pub struct Archive {
     /// The last test recovery.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tested: Option<TestRestore>,
-    /// The chain in which a file was last found missing or damaged.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub damage: Option<ChainDamage>,
+    /// The chains in which a file was found missing or damaged.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub damages: Vec<ChainDamage>,
 }
 
 /// The first file of a chain that could not be read. The later files stay, because the bucket may get it back.
@@ -41,6 +40,10 @@ pub struct ChainDamage {
     pub chain_since: Timestamp,
     /// The number of files before that file.
     pub intact_files: usize,
+    /// When the leader found the damage.
+    pub at: Timestamp,
+    /// True once someone has seen it.
+    pub is_accepted: bool,
 }
 
 /// A base backup and the log that follows it, without a gap.
@@ -82,8 +85,22 @@ impl Archive {
 
     /// The files of a chain before the first file that is known to be lost.
     pub fn intact_files<'a>(&self, chain: &'a Chain) -> &'a [Backup] {
-        let damage = self.damage.filter(|damage| damage.chain_since == chain.since());
-        damage.and_then(|damage| chain.files.get(..damage.intact_files)).unwrap_or(&chain.files)
+        self.damage_of(chain).and_then(|damage| chain.files.get(..damage.intact_files)).unwrap_or(&chain.files)
+    }
+
+    /// The damage that is known of a chain.
+    pub fn damage_of(&self, chain: &Chain) -> Option<&ChainDamage> {
+        self.damages.iter().find(|damage| damage.chain_since == chain.since())
+    }
+
+    /// The first lost file of each damaged chain.
+    pub fn lost_files(&self) -> impl Iterator<Item = &Backup> {
+        self.chains.iter().filter_map(|chain| chain.files.get(self.damage_of(chain)?.intact_files))
+    }
+
+    /// The chains whose base backup is not known to be lost, newest first.
+    pub fn usable_chains(&self) -> impl Iterator<Item = &Chain> {
+        self.chains.iter().rev().filter(|chain| !self.intact_files(chain).is_empty())
     }
 
     /// The recovery that is in progress.
@@ -93,7 +110,7 @@ impl Archive {
 
     /// The chain that can recover a time, without the files that are not needed for it.
     pub fn chain_to(&self, time: Timestamp) -> Option<Chain> {
-        let mut chain = self.chains.iter().rev().find(|chain| chain.since() <= time)?.clone();
+        let mut chain = self.usable_chains().find(|chain| chain.since() <= time)?.clone();
         let last = chain.files.iter().position(|file| time <= file.at)?;
         chain.files.truncate(last.saturating_add(1));
         Some(chain)

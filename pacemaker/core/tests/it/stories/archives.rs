@@ -170,6 +170,30 @@ fn recovery_ends_before_a_lost_file_and_the_gap_is_reported_until_it_is_accepted
 }
 
 #[test]
+fn lost_base_leaves_the_previous_chain_until_the_bucket_has_it_again() {
+    let mut world = running_world(3);
+    for _ in 0..2 {
+        base(&mut world);
+        run_archive_round(&mut world, MINUTE);
+        run_archive_round(&mut world, MINUTE);
+    }
+    let [old, new] = [0, 1].map(|index| archive(&world).chains[index].files.clone());
+    let newest_copy =
+        |world: &World| copies::copies_of(&world.state, &world.state.applications()[&SHOP], &name()).last().unwrap().at;
+
+    record_event(&mut world, ArchiveEvent::Damaged(new[0].clone()));
+    assert_eq!(newest_copy(&world), Some(old[2].at));
+    record_event(&mut world, ArchiveEvent::Damaged(old[2].clone()));
+    assert_eq!(newest_copy(&world), Some(old[1].at));
+
+    record_event(&mut world, ArchiveEvent::Repaired(new[0].clone()));
+    assert_eq!(newest_copy(&world), Some(new[2].at));
+    assert!(problems_of_losses(&world.state, world.now)[0].contains(&format!("between {}", old[1].at)));
+    record_event(&mut world, ArchiveEvent::Repaired(old[2].clone()));
+    assert_eq!(problems_of_losses(&world.state, world.now), [""; 0]);
+}
+
+#[test]
 fn point_in_time_recovery_works_after_the_machine_is_lost() {
     let (mut world, spec) = shop(4, POSTGRES);
     lose_node(&mut world, &spec);

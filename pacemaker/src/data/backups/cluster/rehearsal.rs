@@ -163,15 +163,17 @@ impl OpenedBackup<'_> {
             data: SourceData::Backup(Box::new(backup.clone())),
         }));
 
-        let mut chain = backups.and_then(|backups| backups.archive.chains.last().cloned());
-        if let Some((bucket, object)) = index_object(state, &(application.id, service.clone())) {
-            chain = read_chains(&self.store(bucket)?, &self.sealer(), &object).await?.pop().or(chain);
+        let mut chains = match index_object(state, &(application.id, service.clone())) {
+            Some((bucket, object)) => read_chains(&self.store(bucket)?, &self.sealer(), &object).await?,
+            None => Vec::new(),
+        };
+        if chains.is_empty() {
+            chains.extend(backups.iter().flat_map(|backups| backups.archive.chains.clone()));
         }
-        if let Some(chain) = chain
-            && let Some(at) = chain.files.last().map(Backup::data_time)
-        {
-            sources.push(Source { name: "the archive".to_owned(), at, data: SourceData::Archive(chain.files) });
-        }
+        sources.extend(chains.into_iter().filter_map(|chain| {
+            let at = chain.files.last()?.data_time();
+            Some(Source { name: "the archive".to_owned(), at, data: SourceData::Archive(chain.files) })
+        }));
 
         if let (Some(workspace), Some(name)) = scope_names(state, Scope::Application(application.id))
             && let Some(bucket) = state.buckets().current

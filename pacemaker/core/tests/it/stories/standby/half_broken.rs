@@ -109,3 +109,16 @@ fn standby_is_not_replaced_while_it_is_overloaded_or_waits_for_its_turn() {
     );
     assert!((0..15).any(|_| is_placement(fixture.round(&stages))));
 }
+
+#[test]
+fn dead_standby_is_replaced_although_its_primary_is_overloaded() {
+    let (mut fixture, standby) = Fixture::paired();
+    let primary = fixture.primary;
+    fixture.overload(&[primary]);
+    fixture.round(&[(primary, ServerStage::Fenced)]);
+
+    silence(&mut fixture.world, standby);
+
+    let is_placement = |step| matches!(step, Some(ReplicationStep::Place(_)));
+    assert!((0..15).any(|_| is_placement(fixture.round(&[(primary, ServerStage::Serving)]))));
+}

@@ -410,8 +410,7 @@ impl Pair<'_> {
 
         // If the primary answers and has a lease from the standby, only the leader is cut off.
         let is_only_unseen = primary.stage == ServerStage::InSync && self.reports.status(standby).is_none();
-        let may_be_slow = self.reports.conditions.has_overloaded(&[self.primary, standby]);
-        let is_broken = self.has_failed(standby) && !is_only_unseen && !may_be_slow;
+        let is_broken = self.has_failed(standby) && !is_only_unseen && !self.may_only_be_slow(standby);
         is_broken || takeovers::is_being_emptied(self.state, standby)
     }
 
