@@ -491,9 +491,25 @@ pub struct HeartReport {
     /// The resource that the whole machine lacks, or has lacked in the last half minute.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shortage: Option<Shortage>,
+    /// The instances whose last mail could not be sent.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub mail_failures: BTreeMap<InstanceId, MailFailure>,
     /// The heart's protocol version.
     #[serde(rename = "release", default)]
     pub protocol: ProtocolVersion,
+}
+
+/// The variable with the server through which an application's `sendmail` sends.
+pub const SMTP_VARIABLE: &str = "SMTP_URL";
+
+/// The reason why `sendmail` has failed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum MailFailure {
+    /// The application names no mail server.
+    NoServer,
+    /// The server could not be reached, or has refused the mail.
+    NotAccepted,
 }
 
 /// The resource that an overloaded machine lacks.

@@ -12,6 +12,7 @@
 pub mod air_gap;
 pub mod api;
 pub mod application;
+pub mod assets;
 pub mod assignment;
 mod build_variables;
 pub mod certificate;

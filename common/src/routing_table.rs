@@ -7,6 +7,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::application::{HttpsSpec, TimeoutsSpec};
+use crate::assets::AssetSource;
 use crate::digest::Digest;
 use crate::id::{ApplicationId, Generation, HostPattern, InstanceId, InstanceTypeName, NodeId, VersionNumber};
 use crate::network::Network;
@@ -45,6 +46,9 @@ pub struct RoutingTable {
     /// The proxies that a router trusts unless its node has its own list.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub trusted_clients: Vec<Network>,
+    /// The releases whose hashed files are served if a route's instances lack them, the newest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub earlier_assets: Vec<AssetSource>,
 }
 
 /// Where to send the requests for a hostname.

@@ -113,6 +113,9 @@ pub enum BackendProtocol {
     Tcp,
 }
 
+/// The variable in which a PHP site gets `limits.body`, in bytes.
+pub const UPLOAD_LIMIT_VARIABLE: &str = "PM_UPLOAD_LIMIT";
+
 /// The limits on the requests to an instance type, at each router.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
 pub struct RequestLimits {

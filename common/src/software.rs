@@ -49,6 +49,8 @@ pub const ALL: &[Software] = &[
         part("xz", "xz-utils", "xz"),
         part("bzip2", "bzip2", "bzip2"),
         part("zstd", "zstd", "zstd"),
+        part("/usr/share/zoneinfo/tzdata.zi", "tzdata", "tzdata"),
+        part("/usr/share/i18n/locales/en_US", "locales", "glibc-locale-source"),
     ] },
     Software { names: &["compiler", "gcc"], runtime: None, parts: &[
         part("g++", "build-essential", "gcc-c++"),

@@ -1,6 +1,7 @@
 //! The heart's routes in the node's API: the [output of instances](instance_logs), and one-off commands. They are for
 //! pacemakers that present their certificate, and for bearers of a token whose hash is configured.
 
+mod assets;
 mod instance_logs;
 mod pages;
 mod probes;
@@ -46,6 +47,7 @@ struct Runs {
 pub(crate) fn routes(executor: &Executor, token_hashes: Vec<String>) -> (Router, mpsc::Receiver<WakeRequest>) {
     let gate = Gate::new(token_hashes);
     let (wake_routes, requests) = wake::routes(gate.clone(), executor);
+    let asset_routes = assets::routes(gate.clone(), executor.directories.clone());
     let runs = Runs { executor: executor.clone(), permits: one_off::permits(), sessions: one_off::permits() };
 
     let routes = Router::new()
@@ -60,7 +62,7 @@ pub(crate) fn routes(executor: &Executor, token_hashes: Vec<String>) -> (Router,
         .merge(written_files::routes(executor.directories.clone()))
         .route_layer(from_fn_with_state(gate, authorize));
 
-    (routes.merge(wake_routes), requests)
+    (routes.merge(wake_routes).merge(asset_routes), requests)
 }
 
 async fn authorize(State(gate): State<Gate>, request: Request, next: Next) -> Response {

@@ -22,6 +22,7 @@
 //! when the heart exits: the next one adopts them (`adopt`). The heart never decides where an instance belongs, and it
 //! continues with the last assignment while no pacemaker responds.
 
+mod assets;
 mod builds;
 mod cluster;
 pub mod config;
@@ -36,6 +37,7 @@ mod packages;
 pub mod process;
 pub mod runtimes;
 pub mod sandbox;
+pub mod sendmail;
 mod toolchains;
 
 mod air_gap_records;

@@ -32,6 +32,7 @@ use common::manifest::runtime::{IMAGE, LATEST, NODE, PYTHON};
 use common::toolchain::Tool;
 use common::toolchain::tools::NODE_HEADERS;
 
+pub(crate) use self::language::write_command;
 use crate::config::{Isolation, SandboxSettings, ToolchainChannel};
 use crate::failure::{disk_failure, failure, failure_of};
 use crate::machine::directories::WorkDirectory;
@@ -271,7 +272,7 @@ pub(crate) fn add_python_alias(
     }
 
     let commands = directory.commands();
-    language::write_command(&commands, "python", "python3", "").map_err(disk_failure("set up the command `python`"))?;
+    write_command(&commands, "python", "python3", "").map_err(disk_failure("set up the command `python`"))?;
     let commands = if has_sandbox { COMMANDS.into() } else { commands.to_string_lossy() };
     path.push_str(&format!(":{commands}"));
     Ok(())

@@ -337,6 +337,7 @@ impl Tasks {
             boxed(memory::guard(self.executor.clone())),
             boxed(disk_guard.run()),
             boxed(keep::retained::enforce_limits(directories(), stop())),
+            boxed(crate::assets::store::remove_expired(directories(), assignments(), stop())),
             boxed(sessions::enforce_limits(directories(), stop())),
             boxed(instance_logs::enforce_limits(directories(), assignments(), stop())),
             boxed(network::follow(directories(), assignments(), stop())),
@@ -470,6 +471,7 @@ fn supervise_adopted(executor: &Executor, local: &Local, assignments: &Assignmen
             process: process.clone(),
             port: stored.entry.port,
             check: None,
+            assets: None,
             stage,
         };
 

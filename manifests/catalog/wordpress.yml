@@ -13,7 +13,7 @@ recipe:
     - {name: ADMIN_PASSWORD, prompt: The administrator's password, password: true}
   first_steps: |
     The site is at ${URL}. Sign in on its page /wp-admin/ as ${ADMIN_USER}, and name it under Settings.
-    Only users can comment until you change that. To send email, install an SMTP plugin.
+    Only users can comment until you change that. To send email, set the variable SMTP_URL.
     WordPress applies its security updates itself. For plugins that need a newer version, see Dashboard, Updates.
 
 application:

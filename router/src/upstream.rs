@@ -1,5 +1,6 @@
 //! Connections to instances: which one gets a request, and whether it accepts connections.
 
+pub(crate) mod assets;
 pub(crate) mod backend;
 pub(crate) mod backend_stream;
 pub(crate) mod exchange;

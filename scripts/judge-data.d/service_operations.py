@@ -38,6 +38,7 @@ SERVICES = [
     ),
     request("POST ~/services/{service}/takeover", refusal="there is no standby"),
     request("POST ~/losses/accept", '{"until": 0}'),
+    command("DELETE ~/earlier-assets", "pm release purge $application"),
     request("POST ~/services/{service}/upgrade", "{}"),
     request("DELETE ~/services/{service}/upgrade"),
 ]

@@ -12,6 +12,7 @@
 #![cfg_attr(not(target_os = "linux"), allow(unused, reason = "nodes run only on Linux"))]
 
 mod applications;
+mod assets;
 mod clocks;
 #[cfg(target_os = "linux")]
 mod connections;
@@ -33,6 +34,8 @@ mod waker;
 
 use node::tls::Tls;
 
+#[cfg(target_os = "linux")]
+pub use crate::assets::AssetClient;
 pub use crate::clocks::Comparison;
 #[cfg(target_os = "linux")]
 pub use crate::connections::Connections;
@@ -47,7 +50,6 @@ pub use crate::relay::Relay;
 pub use crate::removal::Removal;
 pub use crate::transport::ROUTER_ANSWERED;
 use crate::transport::Transport;
-#[cfg(target_os = "linux")]
 pub use crate::waker::Waker;
 
 /// A connection to a cluster. Clones share their connections.

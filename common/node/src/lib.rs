@@ -14,6 +14,7 @@ pub mod hostname;
 pub mod http;
 pub mod instance_request;
 pub mod liveness;
+pub mod mail;
 pub mod openid;
 pub mod page_search;
 pub mod registry;

@@ -446,11 +446,23 @@ impl Draft {
 
     /// Keeps a path, unless it is outside of the application's directory.
     pub(crate) fn keep(&mut self, path: &str, reason: &str) {
-        if let Ok(path) = KeptPath::try_from(path.to_owned())
-            && self.keep.iter().all(|(kept_path, _)| !kept_path.covers(&path))
-        {
+        let Ok(path) = KeptPath::try_from(path.to_owned()) else { return };
+        if path.is_database() {
+            self.needs.uploads.retain(|uploads| !uploads.covers(&path));
+        }
+        if self.keep.iter().all(|(kept_path, _)| !kept_path.covers(&path)) {
             self.keep.push((path, reason.to_owned()));
         }
+    }
+
+    /// Keeps a directory that the project declares as its uploads.
+    pub(crate) fn keep_uploads(&mut self, path: &str, reason: &str) {
+        if let Ok(uploads) = KeptPath::try_from(path.to_owned())
+            && self.keep.iter().all(|(kept, _)| !kept.is_database() || !uploads.covers(kept))
+        {
+            self.needs.uploads.push(uploads);
+        }
+        self.keep(path, reason);
     }
 
     /// Gives an image a volume that none of its files declares.

@@ -40,6 +40,7 @@ pub use draft::needs::Needs;
 pub use draft::settings::ComposeSettings;
 pub use manifest::DetectedProject;
 pub use manifest::write::without_suggestions;
+pub use platforms::crontab::import::{Crontab, CrontabJob};
 pub use route::{from_image, recognise};
 pub use source::existing::{ExistingApplication, ExistingType};
 pub use source::{Approach, ComposeOptions, DetectionError, Source, Toolchains};

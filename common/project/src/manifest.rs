@@ -41,6 +41,10 @@ impl DetectedProject {
 /// Writes the manifest and the plan of a draft.
 pub(crate) fn finish(mut draft: Draft, existing: &ExistingApplication) -> DetectedProject {
     pinned::apply(&mut draft, existing.record.pins());
+    // An unknown database may be among the uploads. Upgrade from format 7: its pacemakers refuse the list.
+    if draft.needs.may_create_database || existing.record == PlanRecord::Format7 {
+        draft.needs.uploads.clear();
+    }
     // Upgrade from format 7: its pacemakers recognize a plan by these variables.
     if existing.record == PlanRecord::Format7 && std::mem::take(&mut draft.is_observed) {
         FORMAT_7_PLAN.into_iter().for_each(|(name, value)| draft.set(name, value));

@@ -228,8 +228,10 @@ fn add_frameworks(survey: &Survey<'_>, draft: &mut Draft) {
             generate_secret(survey.existing, name, *length, file, draft);
         }
         if !is_image {
+            // Rails has its SQLite databases in the directory of its uploads.
+            let keep = if survey.packages.has("sqlite3") { Draft::keep } else { Draft::keep_uploads };
             for path in framework.keep {
-                draft.keep(path, file);
+                keep(draft, path, file);
             }
         }
     }

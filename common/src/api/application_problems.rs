@@ -99,6 +99,8 @@ pub enum ProblemKind {
     AutomaticRollback,
     /// The last run of a cron has failed.
     FailedCron,
+    /// The last mail that the application gave to `sendmail` could not be sent.
+    UnsentMail,
     /// The last backup of a service has failed, or the next one is overdue.
     FailedBackup,
     /// The last scheduled proof of its recovery has failed or was inconclusive, or the next one is overdue.

@@ -81,6 +81,14 @@ pub const ROLLBACK: Endpoint<ApplicationId, NoQuery, (), Json<JobStarted>> = End
 .role(UserRole::Developer)
 .with_dry_run();
 
+/// Stop serving the hashed files of earlier releases.
+pub const PURGE_ASSETS: Endpoint<ApplicationId, NoQuery, (), ()> = Endpoint::delete(
+    "/v1/applications/{application}/earlier-assets",
+    "purge the files of earlier releases",
+    "Stop serving the hashed scripts, styles, fonts and pictures of earlier releases",
+)
+.role(UserRole::Developer);
+
 /// Replace the processes of the current version with new ones.
 pub const RESTART: Endpoint<ApplicationId, NoQuery, (), Json<JobStarted>> = Endpoint::post(
     "/v1/applications/{application}/restart",
@@ -217,6 +225,9 @@ pub struct ProjectFacts {
     pub imports: Vec<SettingChange>,
     /// The directories that fill a volume once. The comparison warns if they change.
     pub seeds: Seeds,
+    /// The kept paths that the project declares as uploads. Releases overlap if no others are kept.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub uploads: Vec<KeptPath>,
     /// If given, the job visits the first page. A manifest that `pm init` wrote is observed without it too.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub observation: Option<Observation>,
@@ -312,6 +323,12 @@ pub struct RebuildRequest {
     /// The `id` of a dry run. If the comparison has changed since, the request is refused with `comparison_stale`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub confirms: Option<Digest>,
+}
+
+impl RebuildRequest {
+    /// A build with the same tools and images, which becomes current.
+    pub const PLAIN: Self =
+        Self { pull: false, update_tools: false, backup: false, clean: false, promote: true, confirms: None };
 }
 
 /// A request to deploy the current version to another workspace.

@@ -160,4 +160,7 @@ pub struct DomainDocument {
     /// The hostname to which it redirects.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub redirect_to: Option<HostPattern>,
+    /// True if it is the URL of its type. If omitted, the URL stays, and a type's first domain becomes its URL.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub primary: Option<bool>,
 }

@@ -60,6 +60,8 @@ pub struct AddDomain {
     pub instance_type: Option<InstanceTypeName>,
     /// The hostname to which routers redirect its requests.
     pub redirect_to: Option<HostPattern>,
+    /// True to make it the URL of its type, from the next release on. If omitted, only a type's first domain becomes that.
+    pub primary: Option<bool>,
 }
 
 /// A hostname of an application.
@@ -81,6 +83,31 @@ pub struct DomainView {
     /// True if the current version lacks the instance type that should receive the requests.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_unanswered: bool,
+    /// True if it is the URL of its type in new releases.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_primary: bool,
+    /// For a primary domain, the way to a release that uses it; omitted if the current release does.
+    pub needs: Option<UrlUpdate>,
+}
+
+/// The way in which an application gets its new URL.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum UrlUpdate {
+    /// Only its processes read the URL.
+    Restart,
+    /// Its build reads the URL too.
+    Rebuild,
+}
+
+impl UrlUpdate {
+    /// The command that does it.
+    pub fn command(self, application: &str) -> String {
+        match self {
+            Self::Restart => format!("pm restart {application}"),
+            Self::Rebuild => format!("pm deploy --rebuild {application}"),
+        }
+    }
 }
 
 /// Where a domain of an application comes from.

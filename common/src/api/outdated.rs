@@ -40,4 +40,6 @@ pub enum OutdatedKind {
     Toolchain,
     /// An application or a managed server that still runs under the supervisor of an older `pm`.
     Supervisor,
+    /// An application that has a domain, but whose variables still get its generated URL.
+    Url,
 }

@@ -305,6 +305,7 @@ impl VersionSpec {
     /// # Errors
     /// If the paths conflict with the rest of the version, which may have been changed by then.
     pub fn add_kept_paths(&mut self, paths: &[KeptPath]) -> Result<(), KeepError> {
+        let kept_before = self.keep.clone();
         for path in paths {
             if path.is_in_image() {
                 self.add_volume(path)?;
@@ -320,7 +321,8 @@ impl VersionSpec {
             return Err(KeepError::TooMany);
         }
 
-        self.end_unsafe_overlap();
+        let added = Vec::from_iter(self.keep.iter().filter(|kept| !kept_before.contains(kept)).cloned());
+        self.end_unsafe_overlap(&added);
         if self.keep.iter().all(KeptPath::is_in_image) || self.add_directory(SERVICE) {
             Ok(())
         } else {

@@ -25,23 +25,25 @@ impl VersionSpec {
         self.instance_types.iter().any(|spec| spec.overlap == Some(Overlap::OnUploads))
     }
 
-    /// Lets the types without an `exclusive` key overlap, if only uploads are kept.
-    pub fn allow_overlap_on_uploads(&mut self) {
+    /// Lets the types without an `exclusive` key overlap, if only uploads are kept. `declared` are known to be uploads,
+    /// whatever their names.
+    pub fn allow_overlap_on_uploads(&mut self, declared: &[KeptPath]) {
         for spec in &mut self.instance_types {
             if !self.keep.is_empty() && !spec.leased && spec.overlap.is_none() {
                 spec.exclusive = false;
                 spec.overlap = Some(Overlap::OnUploads);
             }
         }
-        self.end_unsafe_overlap();
+        let others = Vec::from_iter(self.keep.iter().filter(|kept| !kept.is_in(declared)).cloned());
+        self.end_unsafe_overlap(&others);
     }
 
-    /// Ends [`Overlap::OnUploads`] if a path or a directory service may contain a database.
-    pub(super) fn end_unsafe_overlap(&mut self) {
+    /// Ends [`Overlap::OnUploads`] if one of these paths, or a directory service, may contain a database.
+    pub(super) fn end_unsafe_overlap(&mut self, paths: &[KeptPath]) {
         let is_uploads = |kept: &KeptPath| UPLOAD_DIRECTORIES.iter().any(|name| kept.path().ends_with(name));
         let has_other_directory =
             self.services.iter().any(|service| service.is_directory() && service.name.as_str() != SERVICE);
-        if self.keep.iter().all(is_uploads) && !has_other_directory {
+        if paths.iter().all(is_uploads) && !has_other_directory {
             return;
         }
 

@@ -55,6 +55,11 @@ pub fn has_reference(value: &str) -> bool {
     references(value).next().is_some()
 }
 
+/// True if a value refers to the URL or the hostname of its application.
+pub fn refers_to_url(value: &str) -> bool {
+    references(value).any(|reference| !matches!(reference, Reference::Credential { .. }))
+}
+
 /// Describes the first unknown service or key that a value refers to, with the known names.
 pub fn describe_unknown(value: &str, services: &ServiceCredentials) -> Option<String> {
     references(value).find_map(|reference| {

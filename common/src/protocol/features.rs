@@ -73,5 +73,8 @@ features! {
         AnnouncedLosses: "announcing the writes that a takeover has lost",
         DamagedArchives: "recovering up to a missing file of an archive",
         CheckedPassphrases: "refusing a passphrase that differs from the present one",
+        PrimaryDomains: "primary domains",
+        EarlierAssets: "serving the hashed files of earlier releases",
+        DeclaredUploads: "overlapping releases with any directory of uploads",
     ],
 }

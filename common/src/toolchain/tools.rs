@@ -19,8 +19,26 @@ const POSTGRES_SERVER: &str = "paasmaker.server.postgres";
 
 /// The extensions of PHP that its toolchain has, as Debian names their packages.
 const PHP_PACKAGES: &[&str] = &[
-    "bcmath", "bz2", "curl", "gd", "gmp", "intl", "ldap", "mbstring", "mysql", "opcache", "pgsql", "readline", "redis",
-    "soap", "sqlite3", "xml", "zip",
+    "apcu",
+    "bcmath",
+    "bz2",
+    "curl",
+    "gd",
+    "gmp",
+    "intl",
+    "ldap",
+    "mbstring",
+    "memcached",
+    "mongodb",
+    "mysql",
+    "opcache",
+    "pgsql",
+    "readline",
+    "redis",
+    "soap",
+    "sqlite3",
+    "xml",
+    "zip",
 ];
 
 /// The place that a tool is fetched from.

@@ -87,13 +87,25 @@ fn exclusive_false_applies_to_paths_that_are_kept_later() {
 fn overlap_on_uploads_ends_when_a_path_may_be_a_database() {
     for (path, overlaps) in [("media", true), ("data", false), ("db.sqlite3", false)] {
         let mut spec = read("[wp-content/uploads]", "").unwrap();
-        spec.allow_overlap_on_uploads();
+        spec.allow_overlap_on_uploads(&[]);
 
         keep_later(&mut spec, path);
 
         assert_eq!(spec.overlaps_on_uploads(), overlaps, "{path}");
         assert_eq!(spec.starts_at_handover(), !overlaps, "{path}");
     }
+}
+
+#[test]
+fn declared_uploads_overlap_whatever_their_name_until_another_path_is_kept() {
+    let mut spec = read("[attachments]", "").unwrap();
+    spec.allow_overlap_on_uploads(&spec.keep.clone());
+
+    keep_later(&mut spec, "attachments/2027");
+    assert!(spec.overlaps_on_uploads());
+    keep_later(&mut spec, "data");
+
+    assert!(spec.starts_at_handover());
 }
 
 #[test]

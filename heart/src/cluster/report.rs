@@ -4,6 +4,7 @@
 //! and changes in the meantime are combined into one.
 
 mod load;
+mod mail;
 mod overload;
 mod shortage;
 
@@ -93,6 +94,7 @@ impl Reporter {
         let mut ticker = host::aligned_ticker(REPORT_INTERVAL.duration());
         let mut is_acked = true;
         let mut overloads = overload::Overloads::default();
+        let mut mail_failures = mail::MailFailures::default();
         let mut shortages = shortage::Shortages::default();
         let missing_programs = watch_programs(self.assignments.clone(), self.context.directories.clone());
         let retained = watch_unclaimed(self.context.directories.clone());
@@ -119,16 +121,14 @@ impl Reporter {
 
             let load = load::read(self.context.directories.root());
             let report = Report {
-                cluster: match self.context.cluster.as_str() {
-                    "" => snapshot.cluster,
-                    cluster => cluster.to_owned(),
-                },
+                cluster: if self.context.cluster.is_empty() { snapshot.cluster } else { self.context.cluster.clone() },
                 node: self.context.node,
                 heart: Some(HeartReport {
                     incarnation,
                     sequence,
                     assignment: snapshot.assignment,
                     overloaded: overloads.check(&snapshot.instances, &self.context.directories),
+                    mail_failures: mail_failures.check(&snapshot.instances, &self.context.directories),
                     instances: snapshot.instances,
                     builds: snapshot.builds,
                     commands: self.commands.borrow().clone(),

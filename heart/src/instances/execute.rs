@@ -97,6 +97,8 @@ pub(crate) struct Shared {
     pub(crate) attended: AttendedCommands,
     pub(crate) keep_locks: KeepLocks,
     pub(crate) servers: Servers,
+    /// Held while the hashed files of a release are collected, so that its other instances find them done.
+    pub(crate) asset_collections: tokio::sync::Mutex<()>,
     /// The first and the last port of instances.
     pub(crate) instance_ports: (u16, u16),
     pub(crate) firewall: Arc<Firewall>,
@@ -145,6 +147,7 @@ impl Executor {
             attended: AttendedCommands::default(),
             keep_locks: KeepLocks::default(),
             servers: Servers::default(),
+            asset_collections: tokio::sync::Mutex::default(),
             instance_ports: (*config.ports.start(), *config.ports.end()),
             firewall: Arc::new(Firewall::new(config)),
             events,

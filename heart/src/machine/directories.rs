@@ -14,6 +14,7 @@
 //! <data>/builds/<job>/{code,run,log,tmp}; release commands have `tree` and `layer` like an instance
 //! <data>/cache/<application>, <data>/layers/<application>/<digest>
 //! <data>/logs/<application>/<instance>, <data>/sessions/<application>/<digest of the type's name>
+//! <data>/assets/<application>/<digest of the package and the type's name>, <data>/locales/<time of the compiler>/<locale>
 //! ```
 //! Names consist only of numbers and digests, so nothing that a user wrote becomes a path. Incomplete files have names
 //! that end in `.partial`.
@@ -156,6 +157,21 @@ impl Directories {
     /// The application's persistent directories on this node.
     pub(crate) fn data(&self, application: ApplicationId) -> PathBuf {
         self.all_data().join(application.to_string())
+    }
+
+    /// The hashed files of the application's recent releases.
+    pub(crate) fn assets(&self, application: ApplicationId) -> PathBuf {
+        self.all_assets().join(application.to_string())
+    }
+
+    /// The locales that applications name, and that the node lacks.
+    pub(crate) fn locales(&self) -> PathBuf {
+        self.root.join("locales")
+    }
+
+    /// The hashed files of all applications.
+    pub(crate) fn all_assets(&self) -> PathBuf {
+        self.root.join("assets")
     }
 
     /// The sessions of the application's PHP sites, with a directory for each instance type.

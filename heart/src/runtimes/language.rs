@@ -226,7 +226,7 @@ impl Language {
 }
 
 /// Writes a command that runs another program with arguments.
-pub(super) fn write_command(directory: &Path, name: &str, program: &str, arguments: &str) -> io::Result<()> {
+pub(crate) fn write_command(directory: &Path, name: &str, program: &str, arguments: &str) -> io::Result<()> {
     let executable = || Permissions::from_mode(0o755);
     fs::create_dir_all(directory)?;
     fs::set_permissions(directory, executable())?;

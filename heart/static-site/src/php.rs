@@ -128,7 +128,8 @@ impl Php {
         };
         answer.await.unwrap_or_else(|error| {
             if error.kind() == std::io::ErrorKind::FileTooLarge {
-                return text(StatusCode::PAYLOAD_TOO_LARGE, "the upload is larger than 256 MB");
+                super::log("paasmaker: an upload was too large: raise the limit with `pm set APP limits.body=1G`");
+                return text(StatusCode::PAYLOAD_TOO_LARGE, "the upload is too large");
             }
             super::log(&format!("paasmaker: php-fpm did not answer {}: {error}", head.uri));
             text(StatusCode::BAD_GATEWAY, "the application failed to create this page")

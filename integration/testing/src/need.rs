@@ -39,6 +39,7 @@ programs! {
     KDIG: "kdig" from "knot-dnsutils",
     KNOT: "knotd" from "knot",
     LIGHTTPD: "lighttpd" from "lighttpd",
+    LOCALES: "locale-gen" from "locales",
     MAN: "man" from "man-db",
     MARIADB: "mariadbd" from "mariadb-server",
     MERCURIAL: "hg" from "mercurial",

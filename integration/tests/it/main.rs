@@ -119,6 +119,8 @@ mod rollout;
 #[cfg(test)]
 mod runs;
 #[cfg(test)]
+mod second_week;
+#[cfg(test)]
 mod settings;
 #[cfg(test)]
 mod sources;

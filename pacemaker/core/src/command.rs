@@ -150,6 +150,7 @@ commands! {
     protection::approvals { AskApproval, DecideApproval, UseApproval }
     protection::marks { MarkPoint }
     protection::points { MakePoint }
+    releases::assets { PurgeAssets }
     releases::change { ChangeSettings }
     releases::deploy { Deploy }
     releases::restart { Restart }

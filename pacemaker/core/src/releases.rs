@@ -5,6 +5,7 @@
 //! promotes and stops them.
 
 pub(crate) mod add;
+pub mod assets;
 pub mod auto_rollback;
 pub mod change;
 pub mod crashes;

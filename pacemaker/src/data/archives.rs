@@ -35,6 +35,7 @@ use self::damage::LostFileChecks;
 use super::BackupRunner;
 use super::gzip::compress_in_parallel;
 use super::progress::Progress;
+use super::repairs::OVERLOAD_WAIT_MAX;
 use crate::duties::runner::{AttemptOutcome, Duty};
 use crate::services::WalReader;
 
@@ -66,6 +67,8 @@ pub(crate) struct ArchivedService {
     /// Rounds that have failed in a row.
     failure_count: u32,
     base_failure: Option<BaseFailure>,
+    /// Since when a base backup has been due.
+    base_due_since: Option<Instant>,
     /// The chains that this task has written to the index; none until it has read the index.
     indexed: Option<Vec<Chain>>,
     /// Only a base backup counts as progress before its end. Log that takes long makes the archive old.
@@ -90,6 +93,7 @@ impl Duty for Archiver {
             key,
             failure_count: 0,
             base_failure: None,
+            base_due_since: None,
             indexed: None,
             progress: Progress::new(),
             lost_files: LostFileChecks::default(),
@@ -215,7 +219,9 @@ impl Archiver {
         // A chain without the database would only hide the chains that have it.
         if !needs_base(&runner.archive(key), now) || !reader.has_database().await? {
             task.base_failure = None;
+            task.base_due_since = None;
         } else if last_failure.is_none_or(|failure| failure.retry_at <= Instant::now())
+            && self.can_bear_base(key, *task.base_due_since.get_or_insert_with(Instant::now))
             && let Ok(_permit) = self.bases.try_acquire()
         {
             let delay = ROUND_INTERVAL.get().saturating_mul(task.failure_count).min(BASE_DELAY_MAX);
@@ -234,6 +240,13 @@ impl Archiver {
             Some(BaseFailure { reason, .. }) => Err(io::Error::other(format!("its base backup failed: {reason}"))),
             None => extended,
         }
+    }
+
+    /// False while the server's machine is overloaded. The copies for standbys come first, and wait for it to calm down.
+    fn can_bear_base(&self, (application, service): &ServiceKey, due_since: Instant) -> bool {
+        let node = self.runner.context.read(|state| moves::node_of_data(state, *application, service));
+        let is_overloaded = node.is_some_and(|(node, _)| self.runner.leader.conditions().has_overloaded(&[node]));
+        !is_overloaded || due_since.elapsed() >= OVERLOAD_WAIT_MAX
     }
 
     /// The limit for the log that waits on a server. It is a power of two, so that the setting rarely changes.

@@ -17,7 +17,7 @@ use super::BackupRunner;
 /// The most repairs that one node takes part in at once, as their source or their target.
 const REPAIRS_PER_NODE: usize = 2;
 /// After this long, one repair at a time runs on an overloaded node too. Data must not stay without a standby for good.
-const OVERLOAD_WAIT_MAX: Duration = Duration::from_mins(10);
+pub(super) const OVERLOAD_WAIT_MAX: Duration = Duration::from_mins(10);
 /// The time between two looks at the budget by a repair that waits.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use common::api::applications::{
-    ACT_ON_VERSION, COPY, DELETE, DELETE_WITHOUT_BACKUP, DEPLOY, LIST, REBUILD, RESTART, ROLLBACK, SCALE, VIEW,
+    ACT_ON_VERSION, COPY, DELETE, DELETE_WITHOUT_BACKUP, DEPLOY, LIST, PURGE_ASSETS, REBUILD, RESTART, ROLLBACK, SCALE,
+    VIEW,
 };
 use common::api::{ApplicationFilter, ApplicationView, JobStarted, NoQuery, ScaleRequest, VersionAction};
 use common::forge::held::HeldCommit;
@@ -12,8 +13,8 @@ use common::protocol::Feature;
 use common::rights::UserRole;
 use pacemaker_core::State;
 use pacemaker_core::command::{
-    Command, DeleteApplication, DeleteWithoutBackup, DeregisterVersion, PromoteVersion, Restart, Rollback, RollbackTo,
-    Scale, StartVersion, StopVersion,
+    Command, DeleteApplication, DeleteWithoutBackup, DeregisterVersion, PromoteVersion, PurgeAssets, Restart, Rollback,
+    RollbackTo, Scale, StartVersion, StopVersion,
 };
 use pacemaker_core::records::applications::VersionTarget;
 use pacemaker_core::records::users::Scope;
@@ -53,6 +54,7 @@ pub(crate) fn endpoints() -> Vec<Route> {
         typed_route(&REBUILD, deployments::rebuild),
         typed_route(&SCALE, scale),
         typed_route(&ACT_ON_VERSION, act_on_version),
+        typed_route(&PURGE_ASSETS, purge_assets),
     ]
 }
 
@@ -224,6 +226,10 @@ async fn scale(api: Arc<Api>, call: Call<ApplicationId, NoQuery, ScaleRequest>) 
         call.key.attach_to(Command::Scale(Scale { application: call.path, quantities: call.body.quantities }));
     propose_checked(&api, command).await?;
     find_view(&api, &call.caller, call.path)
+}
+
+async fn purge_assets(api: Arc<Api>, call: Call<ApplicationId>) -> ApiResult<()> {
+    api.submit(call.key.attach_to(Command::PurgeAssets(PurgeAssets { application: call.path }))).await
 }
 
 async fn act_on_version(

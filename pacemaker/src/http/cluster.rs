@@ -135,7 +135,7 @@ async fn status(api: Arc<Api>, call: Call) -> ApiResult<ClusterStatus> {
         status.outdated = outdated::outdated(state, &reports, api.replica.now());
         // Upgrade from format 7: its `pm` cannot read a status with this kind.
         if is_from_older_pm(&call.headers, Feature::ServerRestarts) {
-            status.outdated.retain(|row| row.kind != OutdatedKind::Supervisor);
+            status.outdated.retain(|row| !matches!(row.kind, OutdatedKind::Supervisor | OutdatedKind::Url));
         }
         status.advice = advice_on_software(state);
         // `pm dev` has no authority, so it cannot have a passphrase.

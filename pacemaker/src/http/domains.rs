@@ -10,6 +10,7 @@ use pacemaker_core::records::certificates::Authority;
 use pacemaker_views::certificates::due::router_addresses;
 use pacemaker_views::certificates::view::domains_view;
 use pacemaker_views::routes::addresses;
+use pacemaker_views::routes::primary_domains::adds_first_domain;
 
 use crate::duties::certificates::lookup::{Resolution, resolve};
 use crate::http::Api;
@@ -36,13 +37,12 @@ fn find(api: &Api, application: ApplicationId) -> ApiResult<Vec<DomainView>> {
 
 async fn add(api: Arc<Api>, call: Call<(ApplicationId, HostPattern), NoQuery, AddDomainRequest>) -> ApiResult<()> {
     let (application, name) = call.path;
-    let command = Command::AddDomain(AddDomain {
-        application,
-        name,
-        instance_type: call.body.instance_type,
-        redirect_to: call.body.redirect_to,
-    });
-    api.submit(call.key.attach_to(command)).await
+    let AddDomainRequest { instance_type, redirect_to, primary } = call.body;
+    let mut command = AddDomain { application, name, instance_type, redirect_to, is_primary: primary };
+    if primary.is_none() && api.read(|state| adds_first_domain(state, &command)) {
+        command.is_primary = Some(true);
+    }
+    api.submit(call.key.attach_to(Command::AddDomain(command))).await
 }
 
 async fn remove(api: Arc<Api>, call: Call<(ApplicationId, HostPattern)>) -> ApiResult<()> {

@@ -67,12 +67,12 @@ pub(super) async fn find(api: &Arc<Api>, caller: &Caller, applications: &[Applic
     let mut commands = api.read(|state| failed_commands(state, applications));
     commands.truncate(CRON_OUTPUTS_MAX);
 
-    let (free_disk, databases, cron_outputs) = tokio::join!(
-        api.observer.free_disk(api),
+    let (reported, databases, cron_outputs) = tokio::join!(
+        api.observer.of_nodes(api),
         api.observer.databases(api, databases),
         api.observer.cron_outputs(api, commands),
     );
-    let mut observed = Observations { now: api.replica.now(), free_disk, databases, cron_outputs };
+    let mut observed = Observations { now: api.replica.now(), databases, cron_outputs, ..reported };
 
     let mut problems = api.read(|state| {
         hide_queries(state, caller, &mut observed);
@@ -101,8 +101,8 @@ pub(crate) async fn note_onsets(api: Arc<Api>) {
 }
 
 async fn note_current_problems(api: &Api) {
-    let free_disk = api.observer.free_disk(api).await;
-    let observed = Observations { now: api.replica.now(), free_disk, ..Observations::default() };
+    let reported = api.observer.of_nodes(api).await;
+    let observed = Observations { now: api.replica.now(), ..reported };
 
     api.read(|state| {
         let applications: Vec<ApplicationId> = state.applications().keys().copied().collect();

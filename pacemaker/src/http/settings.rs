@@ -11,6 +11,7 @@ use common::api::settings::{
 use common::application::image::interpolation::names;
 use common::assignment::service_credentials;
 use common::credentials::references::{self, is_secret_variable};
+use common::credentials::{SERVICES_VARIABLE, services_json};
 use common::id::{ApplicationId, ApplicationName, InstanceTypeName, ServiceName, WorkspaceStub};
 use common::manifest::image_templates;
 use common::protocol::Feature;
@@ -32,6 +33,7 @@ use pacemaker_views::releases::imports::replaces_protected_value;
 use pacemaker_views::releases::overrides;
 use pacemaker_views::releases::required::ignores_setting;
 use pacemaker_views::releases::reveal::{self, SealedVariables};
+use pacemaker_views::routes::addresses::addresses;
 
 use super::values::new_value;
 use crate::http::Api;
@@ -100,20 +102,24 @@ async fn reveal(api: Arc<Api>, call: Call<ApplicationId, NoQuery, RevealRequest>
     api.catch_up().await;
     let variables = api.read(|state| {
         let application = state.applications().get(&call.path)?;
-        reveal::variables_with(application, &name, instance_type.as_ref())
+        let mut variables = reveal::variables_with(application, &name, instance_type.as_ref())?;
+        variables.add_addresses(state, application, &addresses(state, api.routers));
+        Some(variables)
     });
-    let Some(SealedVariables { instance_type, mut env, mut secrets, mut services }) = variables else {
+    let Some(SealedVariables { instance_type, mut env, mut secrets, mut services, urls }) = variables else {
         return Err(api.read(|state| missing_variable(state, call.path, &name)));
     };
 
     let command = Command::RevealVariable(RevealVariable { application: call.path, name: name.clone() });
     api.propose(call.key.without_key().attach_to(command)).await?;
 
+    references::resolve_application(&mut env, &secrets, &urls);
     let sealer = &api.context.sealer;
     sealer
         .open_all(&mut env, &secrets)
         .and_then(|()| sealer.open_services(&mut services, &mut env, &mut secrets))
         .map_err(|error| Failure::internal("opening a secret", &error))?;
+    env.insert(SERVICES_VARIABLE.to_owned(), services_json(&services));
     let value = Secret::new(env.remove(name.as_str()).unwrap_or_default());
     Ok(RevealedVariable { name, instance_type, value })
 }

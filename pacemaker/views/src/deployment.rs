@@ -21,6 +21,7 @@ use std::collections::BTreeMap;
 
 use common::api::applications::{Observation, Seeds, SuggestedService};
 use common::api::stories::JobStory;
+use common::application::keep::KeptPath;
 use common::digest::Digest;
 use common::id::{ApplicationId, WorkspaceStub};
 use common::manifest::{CheckedManifest, Notice};
@@ -82,6 +83,8 @@ pub struct DeploymentOptions {
     pub imports: Vec<NewSetting>,
     /// The directories that fill a volume once.
     pub seeds: Seeds,
+    /// The paths that the project declares as uploads.
+    pub uploads: Vec<KeptPath>,
     /// The facts of the project, if the caller asks for an observation.
     pub observation: Option<Observation>,
 }

@@ -30,6 +30,7 @@ use pacemaker_core::records::instances::Instance;
 use pacemaker_core::routes::table::{self, serving_instances};
 
 use crate::crons::calls;
+use crate::routes::primary_domains::primary_domain;
 
 /// An instance from which the leader can request pages.
 #[derive(Clone, Debug)]
@@ -49,12 +50,13 @@ fn page_source(state: &State, instance: &Instance) -> Option<PageSource> {
     let (version, spec) = leases::type_of(state, instance).filter(|(_, spec)| has_pages(spec))?;
 
     // A framework may accept the real domain, and refuse the generated hostname.
-    let domain = application
+    let first_domain = application
         .domains
         .iter()
         .filter(|(_, instance_type)| **instance_type == spec.name)
         .map(|(name, _)| name)
         .find(|name| !name.is_wildcard() && !application.rules.redirects.contains_key(name));
+    let domain = primary_domain(application, version, spec).or(first_domain);
 
     Some(PageSource {
         backend: table::backend(state, instance, spec)?,

@@ -1,7 +1,7 @@
 //! The current problems of applications, for `pm status`, `pm why` and the console.
 //!
 //! No problem is stored. Each follows from the state and from what a pacemaker has just observed, so it leaves the list
-//! when it is over. `instances`, `nodes`, `data`, `locks`, `releases`, `crons` and `keys` each find those of one
+//! when it is over. `instances`, `nodes`, `data`, `locks`, `releases`, `crons`, `mail` and `keys` each find those of one
 //! subject. `onsets` remembers when a problem was first noticed, if the state does not say when it began.
 
 pub mod crons;
@@ -9,6 +9,7 @@ mod data;
 mod instances;
 mod keys;
 mod locks;
+mod mail;
 pub mod nodes;
 pub mod onsets;
 mod releases;
@@ -19,6 +20,7 @@ use common::api::application_problems::{ApplicationProblem, ProblemKind, Problem
 use common::api::conditions::Condition;
 use common::api::standby::SlowSession;
 use common::application::InstanceTypeSpec;
+use common::assignment::MailFailure;
 use common::id::{ApplicationId, InstanceId, NodeId, ServiceName};
 use common::job::Job;
 use common::time::{Span, Timestamp};
@@ -38,6 +40,8 @@ pub struct Observations {
     pub now: Timestamp,
     /// The free bytes on the disk of each node that has reported them.
     pub free_disk: BTreeMap<NodeId, u64>,
+    /// The instances whose last mail could not be sent.
+    pub mail_failures: BTreeMap<InstanceId, MailFailure>,
     /// The responses of the databases that were asked about their locks.
     pub databases: BTreeMap<(ApplicationId, ServiceName), DatabaseCheck>,
     /// The last output of the commands of failed crons, if their nodes have answered.
@@ -92,6 +96,7 @@ impl<'a> Subject<'a> {
         problems.extend(instances::problems(self));
         problems.extend(releases::problems(self, last_deployment));
         problems.extend(crons::problems(self));
+        problems.extend(mail::problem(self));
         problems.extend(keys::problem(self));
 
         let is_explained = problems.iter().any(|problem| problem.severity == ProblemSeverity::Outage);

@@ -6,6 +6,7 @@
 pub mod addresses;
 pub mod balancer;
 pub(crate) mod https;
+pub mod primary_domains;
 pub mod rules;
 pub mod table;
 pub(crate) mod waits;

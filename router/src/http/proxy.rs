@@ -11,6 +11,7 @@
 mod admission;
 mod backends;
 mod collection;
+mod earlier_assets;
 mod outgoing;
 mod own;
 mod prepared;
@@ -233,6 +234,7 @@ fn outcome_of(
 enum ResponseSource {
     /// A backend's response. If it is cacheable, its body is also copied into the partial file.
     Backend(BackendResponse, Option<Box<PartialFile>>),
+    /// A file from the cache, or from an earlier release.
     Cache(Response<Bytes>),
 }
 
@@ -287,6 +289,14 @@ async fn exchange(
 
         match attempt(worker, record, &chosen, prepared, &mut failed).await {
             Ok(backend_response) => {
+                if let Some(releases) =
+                    earlier_assets::candidates(record, &prepared.outgoing, &backend_response.response)
+                    && let Some(response) = Box::pin(earlier_assets::find(releases, record, &prepared.outgoing)).await
+                {
+                    record.on_cached_response();
+                    return Ok(ResponseSource::Cache(response));
+                }
+
                 let file_key = || prepared.outgoing.file_key(record);
                 let cache_copy = worker.file_cache.begin(chosen.backend.number, &backend_response.response, file_key);
                 return Ok(ResponseSource::Backend(backend_response, cache_copy));

@@ -20,6 +20,7 @@ use node::tls::wall_clock;
 use crate::connections::keyring::Keyring;
 use crate::rules::CompiledRules;
 use crate::statistics::RouteStatistics;
+use crate::upstream::assets::Releases;
 use crate::upstream::backend::Backend;
 
 pub(crate) use self::registry::Registry;
@@ -65,6 +66,8 @@ pub(crate) struct CompiledRoute {
     /// Set for all routes of a hostname if one of them has a rule.
     pub(crate) rules: Option<Arc<CompiledRules>>,
     pub(crate) weighted: Option<CompiledWeight>,
+    /// The other releases of its type whose hashed files are served.
+    pub(crate) earlier_assets: Option<Releases>,
 }
 
 /// The route to a release that gets a share of the visitors.

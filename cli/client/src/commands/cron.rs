@@ -2,6 +2,7 @@
 
 mod added;
 mod history;
+mod import;
 mod list;
 mod run;
 
@@ -24,6 +25,8 @@ pub(crate) enum CronVerb {
     },
     /// Add a cron to those of the manifest. Deployments and rollbacks keep it.
     Add(added::AddArguments),
+    /// Add a cron for each job of a crontab, such as the output of `crontab -l`.
+    Import(import::ImportArguments),
     /// Remove a cron that was added with `pm cron add` or in the console.
     Remove(CronTarget),
     /// Show past runs, newest first, and why any were skipped.
@@ -69,6 +72,7 @@ pub(crate) async fn run(connection: &Connection, verb: &CronVerb) -> CommandResu
     match verb {
         CronVerb::List { application } => list::run(connection, application).await,
         CronVerb::Add(arguments) => added::add(connection, arguments).await,
+        CronVerb::Import(arguments) => import::run(connection, arguments).await,
         CronVerb::Remove(target) => added::remove(connection, target).await,
         CronVerb::History(arguments) => history::run(connection, arguments).await,
         CronVerb::Run(arguments) => run::run(connection, arguments).await,

@@ -1,5 +1,7 @@
 //! `pm domain`: the hostnames of an application.
 
+mod url;
+
 use clap::Subcommand;
 use common::api::domains::{ADD, AddDomain, CHECK, DomainChecked, DomainSource, DomainView, LIST, REMOVE};
 use common::id::{ApplicationName, HostPattern, InstanceTypeName};
@@ -20,6 +22,7 @@ pub(crate) enum DomainVerb {
     /// Add a domain to an application, besides those of its manifest.
     ///
     /// Point its DNS at a router. On a cluster from `pm up`, it then gets a certificate for https automatically.
+    /// The first domain is the primary domain: it becomes the application's URL in `${{app.url}}` and other variables.
     Add {
         /// The application.
         application: ApplicationName,
@@ -32,6 +35,12 @@ pub(crate) enum DomainVerb {
         /// Redirect its requests to the same path at this hostname.
         #[arg(long, value_name = "HOSTNAME", value_parser = redirect_target)]
         redirect_to: Option<HostPattern>,
+        /// Make it the primary domain, also if it was added before.
+        #[arg(long, conflicts_with_all = ["redirect_to", "no_primary"])]
+        primary: bool,
+        /// Do not make it the primary domain, or stop using it as that.
+        #[arg(long)]
+        no_primary: bool,
     },
     /// Check whether a hostname leads to the cluster's routers, and what is missing.
     Check {
@@ -76,20 +85,23 @@ fn redirect_target(text: &str) -> Result<HostPattern, String> {
 pub(crate) async fn run(connection: &Connection, verb: &DomainVerb) -> CommandResult {
     match verb {
         DomainVerb::List { application } => list(connection, application).await,
-        DomainVerb::Add { application, domain, instance_type, redirect_to } => {
-            let request = AddDomain { instance_type: instance_type.clone(), redirect_to: redirect_to.clone() };
+        DomainVerb::Add { application, domain, instance_type, redirect_to, primary, no_primary } => {
+            let primary = (*primary || *no_primary).then_some(*primary);
+            let request = AddDomain { instance_type: instance_type.clone(), redirect_to: redirect_to.clone(), primary };
             add(connection, application, domain, request).await
         }
         DomainVerb::Check { application, domain } => {
             let checked = check(connection, application, domain).await?;
-            connection.print(&checked, |checked| describe_check(domain, checked))
+            url::print_and_offer(connection, application, &checked, describe_check(domain, &checked)).await
         }
         DomainVerb::Remove { application, domain } => {
             let view = connection.application(application).await?;
             let target = (view.id, domain.clone());
-            connection.change(&REMOVE, target, &(), &format!("remove `{domain}`")).await?;
-            let empty = serde_json::json!({});
-            connection.print(&empty, |_| format!("Removed `{domain}` from `{application}`."))
+            let action = format!("remove `{domain}`");
+            let listed = connection.get(&LIST, view.id, &action).await?;
+            connection.change(&REMOVE, target, &(), &action).await?;
+            let advice = url::after_removal(&view, &listed, domain);
+            connection.print(&serde_json::json!({}), |_| format!("Removed `{domain}` from `{application}`.{advice}"))
         }
     }
 }
@@ -98,7 +110,13 @@ async fn list(connection: &Connection, application: &ApplicationName) -> Command
     let view = connection.application(application).await?;
     let action = format!("list the domains of `{application}`");
     let domains = connection.get(&LIST, view.id, &action).await?;
-    connection.print(&domains, |domains| describe(domains))
+    connection.print(&domains, |domains| {
+        let table = describe(domains);
+        match url::advice(&view, domains) {
+            Some(advice) => format!("{}\n{advice}", table.trim_end()),
+            None => table,
+        }
+    })
 }
 
 async fn add(
@@ -131,9 +149,8 @@ async fn add(
             application_argument(&view)
         )),
     });
-    connection.print(&checked, |checked| {
-        format!("`{domain}` belongs to `{application}`. {}", describe_check(domain, checked))
-    })
+    let text = format!("`{domain}` belongs to `{application}`. {}", describe_check(domain, &checked));
+    url::print_and_offer(connection, application, &checked, text).await
 }
 
 async fn check(
@@ -158,6 +175,7 @@ fn describe(domains: &[DomainView]) -> String {
         let source = match domain.source {
             DomainSource::Cluster => "the cluster",
             DomainSource::Manifest => "its manifest",
+            DomainSource::Added if domain.is_primary => "`pm domain add`, primary",
             DomainSource::Added => "`pm domain add`",
         };
         let certificate = match (domain.certified_until, &domain.failure) {

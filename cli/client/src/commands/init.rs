@@ -152,6 +152,7 @@ fn notices_of(needs: &Needs, application: &ApplicationName) -> Vec<PlanItem> {
         has_pages: _,
         has_key_variable: _,
         guessed_paths: _,
+        uploads: _,
         image_databases,
     } = needs;
 

@@ -3,7 +3,7 @@
 mod promote;
 
 use clap::{Args, Subcommand};
-use common::api::applications::ACT_ON_VERSION;
+use common::api::applications::{ACT_ON_VERSION, PURGE_ASSETS};
 use common::api::settings::{SettingFilter, SettingView};
 use common::api::{JobFilter, VersionAction, VersionView, jobs};
 use common::id::{ApplicationName, VersionNumber};
@@ -52,6 +52,13 @@ pub(crate) enum ReleaseVerb {
     Stop(ReleaseTarget),
     /// Remove a release's instances from their nodes.
     Deregister(ReleaseTarget),
+    /// Stop serving the hashed scripts, styles, fonts and pictures of earlier releases.
+    ///
+    /// Tabs that are open need these files, so they are served for a day. Purge them if a release has leaked something.
+    Purge {
+        /// The application.
+        application: ApplicationName,
+    },
     /// The same as `pm rollback`.
     #[command(hide = true)]
     Rollback(RollbackArguments),
@@ -81,6 +88,7 @@ pub(crate) async fn run(connection: &Connection, verb: &ReleaseVerb) -> CommandR
         ReleaseVerb::Start(target) => run_release_action(connection, target, VersionAction::Start).await,
         ReleaseVerb::Stop(target) => run_release_action(connection, target, VersionAction::Stop).await,
         ReleaseVerb::Deregister(target) => run_release_action(connection, target, VersionAction::Deregister).await,
+        ReleaseVerb::Purge { application } => purge(connection, application).await,
         ReleaseVerb::Rollback(arguments) => rollback::run(connection, arguments).await,
     }
 }
@@ -93,6 +101,17 @@ async fn list(connection: &Connection, name: &ApplicationName) -> CommandResult 
     connection.print(&view.versions, |versions| {
         let header = ["RELEASE", "CURRENT", "CODE", "CHANGE", "CREATED", "BY", "STATE", "RUNNING"];
         table(&header, versions.iter().map(|version| row(version, &jobs)))
+    })
+}
+
+async fn purge(connection: &Connection, name: &ApplicationName) -> CommandResult {
+    let view = connection.application(name).await?;
+    connection.change(&PURGE_ASSETS, view.id, &(), &format!("purge the earlier releases of `{name}`")).await?;
+    connection.print(&serde_json::json!({}), |_| {
+        format!(
+            "Purged the files of earlier releases of `{name}`. If its current release has the leak too, \
+             deploy a fix, and then purge again."
+        )
     })
 }
 

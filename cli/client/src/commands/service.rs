@@ -10,6 +10,7 @@ mod backup;
 mod change;
 mod clone;
 mod copy;
+mod credentials;
 mod empty;
 mod end_session;
 mod files;
@@ -20,6 +21,7 @@ pub(crate) mod orders;
 mod read_only;
 mod recover;
 mod replace;
+mod reset;
 mod restart;
 mod restore;
 pub(crate) mod resume;
@@ -63,7 +65,7 @@ pub(crate) enum ServiceVerb {
         application: Option<ApplicationName>,
     },
     /// Show one or all services of an application: provider, version, size, standby, sessions, queries and backups.
-    Show(ServiceTarget),
+    Show(credentials::ShowArguments),
     /// Open the shell of a database (psql, mysql, redis-cli, mongosh) with the application's credentials, or a shell
     /// in a directory.
     ///
@@ -86,6 +88,8 @@ pub(crate) enum ServiceVerb {
     Backup(backup::BackupArguments),
     /// Replace a service's data with a backup, or restore a copy next to it.
     Restore(restore::RestoreArguments),
+    /// Empty a database. Its present data is kept for a week.
+    Reset(reset::ResetArguments),
     /// Replace a service's data with the current data of another application, also in another workspace.
     Clone(clone::CloneArguments),
     /// Add a database such as PostgreSQL, or another service, even before the first deployment.
@@ -174,7 +178,8 @@ enum ClientTask {
 pub(crate) async fn run(connection: &Connection, verb: &ServiceVerb) -> CommandResult {
     match verb {
         ServiceVerb::List { application } => list::run(connection, application.as_ref()).await,
-        ServiceVerb::Show(target) => list::show(connection, target).await,
+        ServiceVerb::Show(arguments) if arguments.credentials => credentials::show(connection, &arguments.target).await,
+        ServiceVerb::Show(arguments) => list::show(connection, &arguments.target).await,
         ServiceVerb::Shell(access) if access.read_only => {
             read_only::run_client(connection, &access.target, ClientTask::Shell).await
         }
@@ -204,6 +209,7 @@ pub(crate) async fn run(connection: &Connection, verb: &ServiceVerb) -> CommandR
         ServiceVerb::Backup(arguments) => backup::run(connection, arguments).await,
         ServiceVerb::Restore(arguments) if arguments.empty => empty::run(connection, arguments).await,
         ServiceVerb::Restore(arguments) => restore::run(connection, arguments).await,
+        ServiceVerb::Reset(arguments) => reset::run(connection, arguments).await,
         ServiceVerb::Clone(arguments) => clone::run(connection, arguments).await,
         ServiceVerb::Create(arguments) => change::create(connection, arguments).await,
         ServiceVerb::Attach(arguments) => change::attach(connection, arguments).await,

@@ -96,6 +96,11 @@ impl Connection {
         self.review.asks && io::stdin().is_terminal() && io::stderr().is_terminal()
     }
 
+    /// True if a person can be asked whether to take a further step.
+    pub(crate) fn can_offer(&self) -> bool {
+        self.asks_for_confirmation() && !self.output.is_json()
+    }
+
     /// False for a script that gets JSON, whose stderr is reserved for an error.
     pub(crate) fn shows_comparisons(&self) -> bool {
         self.review.is_dry_run

@@ -19,3 +19,11 @@ pub fn ask(warning: &str, expected: &str, action: &str, yes_command: &str) -> Co
     io::stdin().read_line(&mut answer).map_err(failed)?;
     if answer.trim() == expected { Ok(()) } else { Err(refused("the confirmation did not match".to_owned())) }
 }
+
+/// Asks a question on the terminal whose usual answer is yes.
+pub(crate) fn offer(question: &str) -> io::Result<bool> {
+    write!(io::stderr(), "{question} [Y/n] ")?;
+    let mut answer = String::new();
+    let has_answer = io::stdin().read_line(&mut answer)? > 0;
+    Ok(has_answer && matches!(answer.trim().to_lowercase().as_str(), "" | "y" | "yes"))
+}

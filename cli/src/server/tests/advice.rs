@@ -34,9 +34,10 @@ const SAMPLES: [&str; 11] = [
 ];
 
 /// The beginnings of texts after `pm` that are not commands for users.
-const NOT_ADVICE: [&str; 8] = [
+const NOT_ADVICE: [&str; 9] = [
     // Programs that hearts start.
     "kept-paths",
+    "sendmail",
     "server",
     "static",
     // Sentences, and a setting of PHP.

@@ -99,7 +99,7 @@ pub(crate) fn short_name(words: &str) -> String {
 }
 
 /// The word that says what a command does: `backup` for `python3 jobs/backup.py --all`.
-fn task_of(command: &str) -> Option<&str> {
+pub(crate) fn task_of(command: &str) -> Option<&str> {
     let preparation = pattern!(r"^\s*(cd|export|set|source|\.)\s");
     let launcher = pattern!(concat!(
         r"^(artisan|bash|bun|bundle|console|deno|env|exec|flask|go|java|manage|mix|node|npm|npx|php|pipenv|pnpm|",

@@ -113,7 +113,8 @@ impl Draft {
         }
 
         for (path, reason) in &member.keep {
-            self.keep(&below(&path.to_string()), &below(reason));
+            let keep = if path.is_in(&member.needs.uploads) { Self::keep_uploads } else { Self::keep };
+            keep(self, &below(&path.to_string()), &below(reason));
         }
         self.is_observed |= member.is_observed;
         self.needs.generated.extend(member.needs.generated);

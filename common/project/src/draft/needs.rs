@@ -22,6 +22,8 @@ pub struct Needs {
     pub has_key_variable: bool,
     /// The kept paths and volumes that only patterns in the code suggest, without a slash at their ends.
     pub guessed_paths: BTreeSet<String>,
+    /// The kept directories that a setting of the project declares as uploads, and that have no database.
+    pub uploads: Vec<KeptPath>,
     /// The SQLite databases next to the code of an image. They can be kept, but a manifest cannot name them.
     pub image_databases: Vec<KeptPath>,
 }

@@ -302,7 +302,7 @@ impl Settings {
         let place = root.map(|(assignment, _)| assignment).or_else(field)?.place();
         let directory = path.and_then(Result::ok).unwrap_or_else(|| "media".to_owned());
 
-        draft.keep(&format!("{directory}/"), &place);
+        draft.keep_uploads(&format!("{directory}/"), &place);
         Some(directory)
     }
 
@@ -313,7 +313,7 @@ impl Settings {
         let has_only_placeholders = names.peek().is_some() && names.all(|name| pattern!(r"(^|/)\.\w+$").is_match(name));
 
         if has_only_placeholders {
-            draft.keep(&directory, place);
+            draft.keep_uploads(&directory, place);
         } else {
             draft.notice(format!(
                 "{place}: MEDIA_ROOT is only known at run time, so the plan neither keeps nor serves that directory"

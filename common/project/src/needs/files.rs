@@ -47,7 +47,7 @@ pub(super) fn add(survey: &Survey<'_>, variables: &Variables, storage: Storage, 
 
         let path = survey.code.path(destination.file, value);
         if let Some(path) = path.ok().filter(is_upload) {
-            draft.keep(&path, &destination.place());
+            draft.keep_uploads(&path, &destination.place());
         }
     }
 }

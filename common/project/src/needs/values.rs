@@ -176,6 +176,7 @@ fn is_secret_of_crons(survey: &Survey<'_>, name: &str) -> bool {
 
 /// The value of a variable that differs between a developer's machine and production.
 fn for_production(survey: &Survey<'_>, name: &str, variable: &Variable) -> Option<String> {
+    let name = without_own_prefix(survey, name, variable);
     let sample = variable.samples().find(|value| !value.is_empty()).unwrap_or_default();
     let is_list = sample.starts_with('[') || pattern!(r"(?i): *list\[|json\.").is_match(&variable.line);
     let listed = |value: &str| {
@@ -223,6 +224,21 @@ fn for_production(survey: &Survey<'_>, name: &str, variable: &Variable) -> Optio
     } else {
         None
     }
+}
+
+/// The name of a variable for the site's URL without the product's prefix, as in `PRODUCT_SITE_URL`.
+///
+/// The same form is usual for the address of another service, so the code must show that the prefix is its own.
+fn without_own_prefix<'a>(survey: &Survey<'_>, name: &'a str, variable: &Variable) -> &'a str {
+    let Some(found) = pattern!(r"^([A-Z][A-Z\d_]*?)_((?:SITE|APP|PUBLIC|ROOT|BASE)_URL)$").captures(name) else {
+        return name;
+    };
+    let (_, [prefix, rest]) = found.extract();
+
+    let is_assigned_without_prefix = capture(pattern!(r"^\s*(\w+) *="), &variable.line) == Some(rest);
+    let own_setting = pattern!(r"\b([A-Z][A-Z\d_]*?)_(?:ALLOWED_HOSTS|DATABASE_[A-Z]+|DB_(?:HOST|NAME)|TIME_?ZONE)\b");
+    let has_own_settings = || survey.code.matches(own_setting).any(|setting| setting.group(1) == prefix);
+    if (is_assigned_without_prefix && rest != "BASE_URL") || has_own_settings() { rest } else { name }
 }
 
 /// True for a variable with the hostnames that Rails accepts, or that it writes into links.

@@ -1,5 +1,7 @@
 //! Crontabs: those that hooks installed on older platforms, and those that nothing installs here.
 
+pub(crate) mod import;
+
 use common::cron::Schedule;
 use common::pattern::pattern;
 
@@ -51,7 +53,9 @@ pub(crate) fn name_unused(source: &Source<'_>, draft: &mut Draft) {
     let is_job = |line: &str| split(line.trim(), 5).is_some_and(|(runspec, _)| Schedule::parse(&runspec).is_ok());
     let has_jobs = |file: &&String| source.text(file).is_some_and(|text| text.lines().any(is_job));
     if let Some(file) = source.find(|path| names.is_match(path)).find(has_jobs) {
-        draft.notice(format!("{file} is a crontab, which is not installed here: add its jobs with `pm cron add APP`"));
+        draft.notice(format!(
+            "{file} is a crontab, which is not installed here: add its jobs with `pm cron import APP {file}`"
+        ));
     } else {
         described_crons::name(source, draft);
     }

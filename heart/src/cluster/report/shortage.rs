@@ -63,7 +63,13 @@ impl Shortages {
         }
 
         if self.previous.as_ref().is_none_or(|previous| previous.at.elapsed() >= SAMPLE_INTERVAL) {
+            let was_short = self.last.is_some();
             self.record(&Sample::read(), load);
+            match self.last {
+                Some((shortage, _)) if !was_short => tracing::warn!(?shortage, "this machine is overloaded"),
+                None if was_short => tracing::info!("this machine is no longer overloaded"),
+                Some(_) | None => {}
+            }
         }
         self.last.map(|(shortage, _)| shortage)
     }

@@ -96,6 +96,7 @@ impl Executor {
                 directories.data(application),
                 directories.air_gap_record(application),
                 directories.sessions(application),
+                directories.assets(application),
                 directories.copies(application),
                 directories.copy_sockets(application),
             ];

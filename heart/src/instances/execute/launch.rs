@@ -15,6 +15,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::supervise::{Stage, Supervision};
 use super::{Executor, Shared};
+use crate::assets::AssetCollection;
 use crate::crash_point::CrashPoint;
 use crate::failure::{disk_failure, failure, failure_of};
 use crate::instances::local::journal::Written;
@@ -95,6 +96,7 @@ impl Executor {
             let port = launch.port;
             let has_served = launch.has_served;
             let check = executor.start_check(&launch.assigned, port);
+            let assets = AssetCollection::of(&executor, &launch.assigned);
 
             // The firewall closes the port to other machines before a process can listen on it.
             if let Some(port) = port {
@@ -119,6 +121,7 @@ impl Executor {
                     process,
                     port,
                     check: Some(check),
+                    assets,
                     stage: Stage::Starting { has_served },
                 };
                 supervision.watch(&executor).await;

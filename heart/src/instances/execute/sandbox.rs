@@ -13,7 +13,7 @@ use common::assignment::service_of_directory;
 use common::digest::Digest;
 use common::id::ApplicationId;
 use common::instance::Failure;
-use common::manifest::runtime::PHP;
+use common::manifest::runtime::{PHP, STATIC};
 use static_site::SESSIONS_VARIABLE;
 
 use super::Shared;
@@ -23,10 +23,14 @@ use crate::instances::sandbox_planner::SandboxInputs;
 use crate::instances::server_copies::CopyDirectories;
 use crate::instances::shared_directories;
 use crate::process::kind::{AssignedProcess, ProcessKind};
-use crate::sandbox::{DataDirectories, MemoryRank, Mount, Priority, Sandbox, UserRange, chown_all};
+use crate::process::locales;
+use crate::sandbox::{DataDirectories, MemoryRank, Mount, PM, Priority, Sandbox, UserRange, chown_all};
+use crate::sendmail;
 
 /// The directory for the sessions of a PHP site, inside its sandbox.
 const SESSIONS: &str = "/run/paasmaker/sessions";
+/// The directory with the locales that the node lacks, inside a sandbox.
+const LOCALES: &str = "/run/paasmaker/locales";
 
 /// The sandbox of a process, and the cache that the process uses.
 #[derive(Debug)]
@@ -63,6 +67,18 @@ impl Shared {
             let path = if home.is_some() { Path::new(SESSIONS) } else { sessions.as_path() };
             environment.insert(SESSIONS_VARIABLE.to_owned(), path.to_string_lossy().into_owned());
             mounts.push(Mount::write(&sessions, SESSIONS));
+        }
+
+        if runs_users_program(process) {
+            if let Some(locales) = locales::provide(environment, &self.directories.locales()) {
+                let path = if home.is_some() { Path::new(LOCALES) } else { locales.as_path() };
+                environment.insert("LOCPATH".to_owned(), path.to_string_lossy().into_owned());
+                mounts.push(Mount::read(&locales, LOCALES));
+            }
+            if process.kind != ProcessKind::Build {
+                let pm = if home.is_some() { Path::new(PM) } else { &self.shim_program };
+                sendmail::install(process, pm, environment).map_err(disk_failure("set up the command `sendmail`"))?;
+            }
         }
 
         let copies = process.copies.map(|access| CopyDirectories::create(&self.directories, application, access, user));
@@ -146,6 +162,12 @@ fn create_private_directory(path: &Path, user: Option<u32>) -> io::Result<()> {
     fs::create_dir_all(path)?;
     fs::set_permissions(path, fs::Permissions::from_mode(0o700))?;
     chown_all(path, user)
+}
+
+/// True for an application's own programs, unless they come with their own system in an image.
+fn runs_users_program(process: &AssignedProcess<'_>) -> bool {
+    let is_ours = process.is_server || process.kind.is_task() || process.kind.is_service_client();
+    !is_ours && process.runtime.is_none_or(|runtime| runtime.image().is_none() && runtime.plugin.as_str() != STATIC)
 }
 
 /// True for builds, and for tasks that belong to an application.

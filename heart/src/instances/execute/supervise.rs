@@ -7,6 +7,7 @@ use common::id::InstanceId;
 use common::instance::{Failure, FailureCode};
 
 use super::Executor;
+use crate::assets::AssetCollection;
 use crate::cluster::follow::Assignments;
 use crate::failure::failure;
 use crate::instances::health::page::Server;
@@ -33,6 +34,8 @@ pub(crate) struct Supervision {
     pub(crate) port: Option<u16>,
     /// The start check, which is also used for later health checks. None while an adopted process is in no assignment.
     pub(crate) check: Option<StartCheck>,
+    /// The hashed files to collect once the process runs.
+    pub(crate) assets: Option<AssetCollection>,
     /// The stage at which supervision begins.
     pub(crate) stage: Stage,
 }
@@ -86,32 +89,27 @@ impl Executor {
     pub(crate) fn supervise_once_assigned(&self, mut supervision: Supervision, mut assignments: Assignments) {
         let executor = self.clone();
         self.spawn(async move {
-            let instance = supervision.instance;
-            let port = supervision.port;
-            let check = tokio::select! {
+            let assigned = tokio::select! {
                 biased;
-                check = check_of(instance, &executor, port, &mut assignments) => check,
+                assigned = once_assigned(supervision.instance, &mut assignments) => assigned,
                 () = supervision.watch(&executor) => return,
             };
-            supervision.check = check;
+            if let Some(assigned) = assigned {
+                supervision.check = Some(executor.start_check(&assigned, supervision.port));
+                supervision.assets = AssetCollection::of(&executor, &assigned);
+            }
             supervision.watch(&executor).await;
         });
     }
 }
 
-/// The start check of an instance, as soon as it is in an assignment; none if the heart shuts down first.
-async fn check_of(
-    instance: InstanceId,
-    executor: &Executor,
-    port: Option<u16>,
-    assignments: &mut Assignments,
-) -> Option<StartCheck> {
-    let find_check = |assignment: &Option<Arc<Assignment>>| {
-        let assigned = assignment.as_ref()?.instances.iter().find(|assigned| assigned.id == instance)?;
-        Some(executor.start_check(assigned, port))
+/// An instance as soon as it is in an assignment; none if the heart shuts down first.
+async fn once_assigned(instance: InstanceId, assignments: &mut Assignments) -> Option<AssignedInstance> {
+    let find = |assignment: &Option<Arc<Assignment>>| {
+        assignment.as_ref()?.instances.iter().find(|assigned| assigned.id == instance).cloned()
     };
-    let assignment = assignments.wait_for(|assignment| find_check(assignment).is_some()).await.ok()?;
-    find_check(&assignment)
+    let assignment = assignments.wait_for(|assignment| find(assignment).is_some()).await.ok()?;
+    find(&assignment)
 }
 
 impl Supervision {
@@ -169,6 +167,9 @@ impl Supervision {
         if outcome.is_ok()
             && let Some(port) = self.port
         {
+            if let Some(assets) = &self.assets {
+                assets.clone().begin(executor);
+            }
             outcome = tokio::select! {
                 biased;
                 ended = &mut end => return self.report_exit(executor, ended, None).await,
@@ -306,6 +307,7 @@ mod tests {
                 protocol: None,
             },
             port: Some(at.port()),
+            assets: None,
             check: Some(StartCheck::Listens {
                 watches_other_ports: false,
                 at,

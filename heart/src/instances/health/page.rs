@@ -42,15 +42,18 @@ impl Server {
         Some(Self { run, at: *at, shim: shim.clone(), secrets: Arc::clone(secrets) })
     }
 
+    /// The address at which the heart reaches the process.
+    pub(crate) fn address(&self) -> SocketAddr {
+        match listener(self.at.port(), self.at.ip(), &self.shim) {
+            Ok(Listener::Instance { local_ip }) => SocketAddr::new(local_ip, self.at.port()),
+            _ => self.at,
+        }
+    }
+
     /// Sends one request.
     pub(crate) async fn get(self, search: &PageSearch) -> SearchedPage {
         let request = &search.request;
-        let address = match listener(self.at.port(), self.at.ip(), &self.shim) {
-            Ok(Listener::Instance { local_ip }) => SocketAddr::new(local_ip, self.at.port()),
-            _ => self.at,
-        };
-
-        let probe = Probe { address, hostname: Some(&request.host), path: &request.path };
+        let probe = Probe { address: self.address(), hostname: Some(&request.host), path: &request.path };
         let depth = if search.seeks_installer { ProbeDepth::Html } else { ProbeDepth::Head };
         let result = tokio::time::timeout(request.timeout.duration(), probe.fetch(depth, search.login.as_ref())).await;
         let is_installer = matches!(&result, Ok(Ok(response)) if installer::is_installer(&response.html));

@@ -1,5 +1,6 @@
 //! MariaDB.
 
+mod time_zones;
 mod upgrade;
 
 use std::io::{self, Write as _};
@@ -49,11 +50,16 @@ fn command(settings: &ServerSettings) -> io::Result<Command> {
         writeln!(io::stderr(), "warning: could not upgrade the data, so versioned tables may seem empty: {error}")?;
     }
 
+    let time_zones = time_zones::statements(&data).or_else(|error| {
+        writeln!(io::stderr(), "warning: could not load the time zones; run `pm runtime add tools`: {error}")?;
+        io::Result::Ok(String::new())
+    })?;
+
     // The server runs these statements at each start, before it accepts connections.
     let account = format!(
         "CREATE USER IF NOT EXISTS '{ADMINISTRATOR}'@'%';\n\
          ALTER USER '{ADMINISTRATOR}'@'%' IDENTIFIED BY '{}';\n\
-         GRANT ALL PRIVILEGES ON *.* TO '{ADMINISTRATOR}'@'%' WITH GRANT OPTION;\n{TRIM_SLOW_LOG}",
+         GRANT ALL PRIVILEGES ON *.* TO '{ADMINISTRATOR}'@'%' WITH GRANT OPTION;\n{TRIM_SLOW_LOG}{time_zones}",
         settings.password.reveal()
     );
 

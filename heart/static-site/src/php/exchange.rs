@@ -25,10 +25,18 @@ use super::record::{RecordKind, ResponsePart, is_end, read, request, write};
 const HEAD_MAX_BYTES: usize = 64 << 10;
 /// How many pieces of a response to buffer for a slow client, so that the program is free for other requests.
 const QUEUED_CHUNKS: usize = 256;
-/// The largest body: PHP's limit for uploads, plus the overhead of forms.
-const BODY_MAX_BYTES: u64 = 257 << 20;
+/// The limit for uploads, unless the type has `limits.body`.
+const DEFAULT_UPLOAD_BYTES: u64 = 256 << 20;
+/// How far a body may exceed that limit, so that PHP can explain a near miss in its own page.
+const FORM_BYTES: u64 = 1 << 20;
 /// How much of a stored body to read at once.
 const CHUNK_BYTES: usize = 32 << 10;
+
+/// The largest upload that PHP accepts, in bytes.
+pub(super) fn upload_limit() -> u64 {
+    let limit = std::env::var(common::rules::UPLOAD_LIMIT_VARIABLE).ok();
+    limit.and_then(|bytes| bytes.parse().ok()).unwrap_or(DEFAULT_UPLOAD_BYTES)
+}
 
 /// The complete body of a request, stored in a file so that a slow client does not occupy a scarce PHP process.
 #[derive(Debug)]
@@ -43,8 +51,9 @@ impl Upload {
         if body.is_end_stream() {
             return Ok((Self(None), 0));
         }
+        let max_bytes = upload_limit().saturating_add(FORM_BYTES);
         let too_long = || io::Error::from(io::ErrorKind::FileTooLarge);
-        if body.size_hint().lower() > BODY_MAX_BYTES {
+        if body.size_hint().lower() > max_bytes {
             return Err(too_long());
         }
 
@@ -53,7 +62,7 @@ impl Upload {
         while let Some(frame) = body.frame().await {
             if let Ok(chunk) = frame.map_err(io::Error::other)?.into_data() {
                 length += chunk.len() as u64;
-                if length > BODY_MAX_BYTES {
+                if length > max_bytes {
                     return Err(too_long());
                 }
                 file.write_all(&chunk)?;

@@ -10,6 +10,7 @@ use tokio::net::UnixStream;
 use tokio::process::{Child, Command};
 use tokio::time::Instant;
 
+use super::exchange::upload_limit;
 use crate::SESSIONS_VARIABLE;
 
 /// The number of concurrent pages, unless `WEB_CONCURRENCY` is set. Idle processes end after a minute.
@@ -22,13 +23,11 @@ const SEARCH_DEPTH: u8 = 8;
 const SCRIPT_EXTENSIONS: [&str; 4] = ["php", "phtml", "inc", "tpl"];
 /// Settings for which PHP's defaults are too strict or too lax for a server. A `.user.ini` next to the scripts takes
 /// precedence.
-const SETTINGS: [&str; 8] = [
+const SETTINGS: [&str; 6] = [
     // Avoids duplicate and split lines, because the process manager already forwards the output.
     "fastcgi.logging=0",
     // Debian turns this off, and uses a cron job instead, which does not run here.
     "session.gc_probability=1",
-    "upload_max_filesize=256M",
-    "post_max_size=256M",
     "display_errors=0",
     "log_errors=1",
     "expose_php=0",
@@ -70,7 +69,10 @@ impl Pool {
         let sessions = format!("session.save_path={}", session_directory.display());
         // Without this setting, visitors would see the source of files that use short tags.
         let short_tags = uses_short_tags(project, SEARCH_DEPTH).then_some("short_open_tag=1");
-        for setting in SETTINGS.into_iter().chain([&*sessions]).chain(short_tags) {
+        let limit = upload_limit();
+        let limit = if limit.is_multiple_of(1 << 20) { format!("{}M", limit >> 20) } else { limit.to_string() };
+        let [file_limit, body_limit] = ["upload_max_filesize", "post_max_size"].map(|name| format!("{name}={limit}"));
+        for setting in SETTINGS.into_iter().chain([&*sessions, &file_limit, &body_limit]).chain(short_tags) {
             command.args(["-d", setting]);
         }
 

@@ -13,6 +13,7 @@ use tokio::process::{Child, Command};
 
 use super::site::Site;
 use crate::images::registry::Registry;
+use crate::notifications::Receivers;
 
 /// The exit code of a script that does not find its text.
 const ABSENT: i32 = 3;
@@ -101,6 +102,7 @@ impl<'a> Trial<'a> {
     pub(crate) async fn check_installation(mut self) -> Result<()> {
         self.install_and_restart(&self.text.clone()).await?;
         self.check_restore().await?;
+        self.check_domain().await?;
         self.pm(&format!("stop {}", self.name)).await.map(drop)
     }
 
@@ -126,7 +128,40 @@ impl<'a> Trial<'a> {
         self.pm(&format!("install {name} --catalog ./catalog --update")).await?;
 
         assert_eq!(self.visit("read first").await?.code, 0);
-        self.check_restore().await
+        self.check_restore().await?;
+        self.check_domain().await
+    }
+
+    /// G2: the application's links and its login follow its first domain.
+    async fn check_domain(&mut self) -> Result<()> {
+        let name = self.name;
+        let domain = format!("{name}.localhost");
+        self.pm(&format!("domain add {name} {domain}")).await?;
+        self.pm(&format!("restart {name}")).await?;
+
+        let mut url = reqwest::Url::parse(&self.url)?;
+        url.set_host(Some(&domain))?;
+        self.url = url.into();
+        self.visit("write third").await?;
+        assert_eq!(self.visit("read third").await?.code, 0);
+        if name == "wordpress" && matches!(self.site, Site::Dev(_)) {
+            self.check_password_reset().await?;
+        }
+        Ok(())
+    }
+
+    async fn check_password_reset(&self) -> Result<()> {
+        let receivers = Receivers::start("127.0.0.1").await?;
+        self.pm(&format!("cluster isolate open {}", receivers.smtp.trim_start_matches("smtp://"))).await?;
+        self.pm(&format!("env set wordpress SMTP_URL={}", receivers.smtp)).await?;
+
+        let form = format!("{}wp-login.php?action=lostpassword", self.url);
+        self.site.run(&format!("curl -fsS --noproxy '*' -d user_login=admin '{form}'")).await?;
+
+        let mails = receivers.received_at("admin@example.com");
+        let link = format!("{}wp-login.php?", self.url);
+        assert!(mails.iter().any(|mail| mail.body.contains(&link)), "{mails:?}");
+        Ok(())
     }
 
     async fn install_and_restart(&mut self, text: &str) -> Result<()> {

@@ -86,6 +86,9 @@ impl LogCommand for Define {
         if is_for_templates || self.wanted.previews.options != self.before.previews.options {
             return Some(Feature::SafePreviews);
         }
+        if self.wanted.domains.values().any(|domain| domain.primary.is_some()) {
+            return Some(Feature::PrimaryDomains);
+        }
         self.undeletes.is_some().then_some(Feature::CompleteUndeletes)
     }
 

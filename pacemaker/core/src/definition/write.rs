@@ -32,7 +32,7 @@ use crate::replay::ReplayRule;
 use crate::repositories::previews::set_repository;
 use crate::repositories::watch::inherit_from;
 use crate::routes::claims::release_claims;
-use crate::routes::domains::check_domain;
+use crate::routes::domains::{check_domain, check_primary, make_primary};
 use crate::routes::rules::{check_rules, store_rule};
 use crate::services::attached::check_service_name;
 use crate::state::State;
@@ -145,12 +145,17 @@ fn define_domains(
         .retain(|name, _| domains.get(name).is_some_and(|domain| domain.redirect_to.as_ref() == redirects.get(name)));
     redirects.retain(|name, _| application.domains.contains_key(name));
 
+    application.rules.primary_domains.clear();
     for (name, domain) in domains {
         if !application.domains.contains_key(&name) {
             check_domain(state, application, &name, domain.redirect_to.as_ref())?;
         }
         application.rules.redirects.extend(domain.redirect_to.map(|target| (name.clone(), target)));
-        application.domains.insert(name, domain.instance_type);
+        application.domains.insert(name.clone(), domain.instance_type);
+        if domain.primary == Some(true) {
+            check_primary(&name, application.rules.redirects.get(&name))?;
+            make_primary(application, &name);
+        }
     }
     Ok(())
 }

@@ -9,6 +9,7 @@ use crate::instances::progress::{Level, has_reached, is_type_settled};
 use crate::jobs::lifecycle::end_canary;
 use crate::records::applications::{Switch, SwitchPhase};
 use crate::records::health::ReleaseWatch;
+use crate::releases::assets::record_replacement;
 use crate::releases::crashes::record_stable_types;
 use crate::releases::untouched::adopt_untouched;
 use crate::transition::Transition;
@@ -66,6 +67,7 @@ pub(crate) fn hand_over(change: &mut Transition<'_>, id: ApplicationId) {
 
     let is_restart = application.is_restart(switch);
     let since = change.now();
+    record_replacement(change, id, switch.to);
     enter_phase(change, id, SwitchPhase::OnlyNew);
     if let Some(application) = change.application(id) {
         // A rollback after a restart should not return to the processes from before it.

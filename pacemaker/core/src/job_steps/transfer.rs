@@ -23,6 +23,7 @@ use crate::records::jobs::JobRecord;
 use crate::records::outcome::{Rejection, RejectionCode, stale, wait_until};
 use crate::records::services::ServiceReference;
 use crate::routes::claims::release_claims;
+use crate::routes::domains::make_primary;
 use crate::state::State;
 use crate::transition::Transition;
 
@@ -177,6 +178,7 @@ fn move_domains(change: &mut Transition<'_>, from: ApplicationId, to: Applicatio
     };
     let mut domains = std::mem::take(&mut original.domains);
     let mut redirects = std::mem::take(&mut original.rules.redirects);
+    let mut primary = std::mem::take(&mut original.rules.primary_domains);
     release_claims(change, from);
 
     // The manifest of a kept release may claim a name too.
@@ -185,12 +187,22 @@ fn move_domains(change: &mut Transition<'_>, from: ApplicationId, to: Applicatio
     if let Some(original) = change.application(from) {
         original.domains.extend(still_claimed);
         original.rules.redirects.extend(redirects.extract_if(.., |name, _| !domains.contains_key(name)));
+        original.rules.primary_domains.extend(primary.extract_if(.., |name| !domains.contains_key(name)));
     }
 
     change.state.claims.extend(domains.keys().map(|name| (name.to_string(), to)));
     if let Some(target) = change.application(to) {
         target.domains.extend(domains);
         target.rules.redirects.extend(redirects);
+        for name in &primary {
+            make_primary(target, name);
+        }
+
+        // The target is stopped for its data, so its processes start with the new URL.
+        let primary_domains = target.primary_domains();
+        if let Some(version) = target.current.and_then(|current| target.versions.get_mut(&current)) {
+            version.primary_domains = primary_domains;
+        }
     }
 }
 

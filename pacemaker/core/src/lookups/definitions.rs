@@ -30,18 +30,31 @@ pub fn definition_of(state: &State, application: &Application) -> Definition {
         backups: _, rotations: _, detached: _, borrowed: _, services_being_removed: _, exempt_services: _,
         origins: _, carry_over: _, read_only_passwords: _, account_owners: _,
         scalings: _, expires: _, is_resuming: _, needs_release: _, last_set: _, followed: _, page_check: _,
-        baseline_starts: _, installer: _,
+        baseline_starts: _, installer: _, earlier_assets: _,
         watch: _, trouble: _, update: _, update_sets: _, protection: _, server_major: _, fallback_until: _,
         scaled_quantities: _, restore_hold: _, has_older_queue: _, is_air_gapped: _, server_settings: _,
         copy_of: _, rehearsals: _, rehearsal_login: _, proof_schedule: _, once_plain_secrets: _, preview_records: _,
     } = application;
-    let ApplicationRules { access, maintenance, error_pages, pages, redirects, trial: _, failed_trial: _ } = &**rules;
+    let ApplicationRules {
+        access,
+        maintenance,
+        error_pages,
+        pages,
+        redirects,
+        primary_domains,
+        trial: _,
+        failed_trial: _,
+    } = &**rules;
 
     let html = |digest: &Digest| pages.get(digest).cloned();
     let domains = domains.iter().map(|(name, instance_type)| {
         (
             name.clone(),
-            DomainDocument { instance_type: instance_type.clone(), redirect_to: redirects.get(name).cloned() },
+            DomainDocument {
+                instance_type: instance_type.clone(),
+                redirect_to: redirects.get(name).cloned(),
+                primary: primary_domains.contains(name).then_some(true),
+            },
         )
     });
     let definition = Definition {

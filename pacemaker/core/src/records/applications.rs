@@ -41,6 +41,7 @@ use crate::records::rehearsals::SealedLogin;
 use crate::records::replication::{FileStandby, Replication};
 use crate::records::repositories::Repository;
 use crate::records::rules::ApplicationRules;
+use crate::records::rules::EarlierAssets;
 use crate::records::server_settings::SettingsChange;
 use crate::records::services::{Lenders, Rotation, ServiceReference};
 use crate::records::settings::{Imported, Sealed, Value};
@@ -244,6 +245,9 @@ pub struct Application {
     pub preview_records: Box<PreviewRecords>,
     /// The definition that a preview last got from its original. Any difference is the preview's own change.
     pub followed: Option<Box<Definition>>,
+    /// The releases that were replaced recently, and whose hashed files routers still serve. The oldest comes first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub earlier_assets: Vec<EarlierAssets>,
     /// The comparison of pages that its job includes.
     pub page_check: Option<PageCheck>,
     /// Set if its first page leads to an installer, or may do so.
@@ -353,6 +357,9 @@ pub struct Version {
     pub repeats: Option<VersionNumber>,
     /// The cluster's hostname when it was created, if that has changed since. The code may accept no other `Host`.
     pub former_hostname: Option<String>,
+    /// The primary domain of each type when the version was last started.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub primary_domains: BTreeMap<InstanceTypeName, HostPattern>,
     /// The checked manifest.
     pub spec: Box<VersionSpec>,
     /// The text of the manifest.
@@ -437,6 +444,12 @@ impl Application {
     /// The orders of its services that are in progress.
     pub fn orders(&self) -> impl Iterator<Item = &BackupOrder> {
         self.backups.values().filter_map(|backups| backups.wanted.as_ref())
+    }
+
+    /// The primary domain of each type that has one.
+    pub fn primary_domains(&self) -> BTreeMap<InstanceTypeName, HostPattern> {
+        let primary = self.rules.primary_domains.iter();
+        primary.filter_map(|name| Some((self.domains.get(name)?.clone(), name.clone()))).collect()
     }
 
     /// The job that other changes must wait for.
@@ -547,6 +560,7 @@ impl Application {
             stopped: None,
             previews: Previews::default(),
             followed: None,
+            earlier_assets: Vec::new(),
             page_check: None,
             installer: None,
             watch: None,

@@ -1,9 +1,9 @@
 //! The rules that commands have set for an application at the routers.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use common::digest::Digest;
-use common::id::{HostPattern, VersionNumber};
+use common::id::{HostPattern, InstanceTypeName, NodeId, VersionNumber};
 use common::network::Network;
 use common::rules::{Maintenance, is_default};
 use common::secret::Secret;
@@ -24,10 +24,26 @@ pub struct ApplicationRules {
     pub pages: BTreeMap<Digest, String>,
     /// The target of each domain that only redirects.
     pub redirects: BTreeMap<HostPattern, HostPattern>,
+    /// The domains that are the URLs of their types. A type has at most one.
+    #[serde(skip_serializing_if = "is_default")]
+    pub primary_domains: BTreeSet<HostPattern>,
     /// The release that has a share of the visitors.
     pub trial: Option<Canary>,
     /// The last canary release, if the platform rolled it back and the current release has not changed since.
     pub failed_trial: Option<FailedCanary>,
+}
+
+/// The hashed files that one type had in a release.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct EarlierAssets {
+    /// The type that has served them.
+    pub instance_type: InstanceTypeName,
+    /// The release's package.
+    pub package: Digest,
+    /// The nodes that ran the type, and so have the files.
+    pub nodes: BTreeSet<NodeId>,
+    /// The time until which they are served.
+    pub until: Timestamp,
 }
 
 /// The visitors that an application accepts.

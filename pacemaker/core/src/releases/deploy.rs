@@ -229,6 +229,7 @@ impl Deploy {
             number: VersionNumber(application.last_version),
             repeats: None,
             former_hostname: None,
+            primary_domains: application.primary_domains(),
             spec: policy::with_workspace(change.state, &application, &self.spec),
             manifest: self.manifest.clone(),
             part_times: part_times(change.state, &application, &source, change.now()),

@@ -102,6 +102,7 @@ fn copy_version(change: &Transition<'_>, application: &Application, version: &Ve
         number: VersionNumber(application.last_version),
         repeats: version.repeats.or(Some(version.number)),
         former_hostname: None,
+        primary_domains: application.primary_domains(),
         changed_variables: BTreeMap::new(),
         spec: policy::with_workspace(change.state, &application, &version.spec),
         state: VersionState::Prepared,

@@ -283,7 +283,12 @@ pub(crate) fn set_version_goal(
     number: VersionNumber,
     goal: VersionGoal,
 ) {
+    let primary_domains = change.state.applications.get(&id).map(Application::primary_domains).unwrap_or_default();
     if let Some(version) = change.version(id, number) {
+        // A rollback must not bring back an earlier URL.
+        if goal == VersionGoal::Running && version.goal != VersionGoal::Running {
+            version.primary_domains = primary_domains;
+        }
         version.goal = goal;
     }
 }

@@ -1,8 +1,10 @@
 //! Domains: hostnames that a command adds to the hostnames in an application's manifest.
 //!
-//! Domains belong to the application, not to a release, so a rollback keeps them.
+//! Domains belong to the application, not to a release, so a rollback keeps them. A type's primary domain is its URL in
+//! variables. Each version records the primary domains when it starts, so that all of its instances agree.
 
 use common::id::{ApplicationId, HostPattern, InstanceTypeName};
+use common::protocol::Feature;
 use common::version_checks::HOSTNAMES_PER_VERSION_MAX;
 use serde::{Deserialize, Serialize};
 
@@ -27,6 +29,9 @@ pub struct AddDomain {
     /// The hostname to which routers redirect the domain's requests.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub redirect_to: Option<HostPattern>,
+    /// Whether it is the primary domain of its type. By default, that does not change.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub is_primary: Option<bool>,
 }
 
 /// Removes a domain from an application.
@@ -38,9 +43,43 @@ pub struct RemoveDomain {
     pub name: HostPattern,
 }
 
+impl AddDomain {
+    /// The type that will answer.
+    ///
+    /// # Errors
+    /// If the application has no such type, or several that could answer.
+    pub fn serving_type(&self, application: &Application) -> Result<InstanceTypeName, Rejection> {
+        // Choosing the primary domain must not move it to another type.
+        let present = if self.is_primary.is_some() { application.domains.get(&self.name) } else { None };
+        serving_type(application, &self.name, self.instance_type.as_ref().or(present))
+    }
+
+    fn update_primary(&self, application: &mut Application, previous_type: Option<&InstanceTypeName>) {
+        let was_primary = application.rules.primary_domains.remove(&self.name);
+        let has_same_type = previous_type == application.domains.get(&self.name);
+
+        match &self.redirect_to {
+            // An application whose URL redirects may send its visitors in a circle.
+            Some(target) if was_primary => {
+                let is_served = !application.rules.redirects.contains_key(target);
+                if is_served && application.domains.get(target) == previous_type {
+                    make_primary(application, target);
+                }
+            }
+            None if self.is_primary.unwrap_or(was_primary && has_same_type) => make_primary(application, &self.name),
+            Some(_) | None => {}
+        }
+    }
+}
+
 impl LogCommand for AddDomain {
+    fn needs(&self) -> Option<Feature> {
+        self.is_primary.map(|_| Feature::PrimaryDomains)
+    }
+
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
-        let text = format!("added the domain `{}`", self.name);
+        let kind = if self.is_primary == Some(true) { "primary domain" } else { "domain" };
+        let text = format!("added the {kind} `{}`", self.name);
         Some(AuditMessage::application(self.application, text))
     }
 
@@ -49,18 +88,23 @@ impl LogCommand for AddDomain {
         let name = &self.name;
         let application = find_application(change, id)?;
         check_domain(change.state, application, name, self.redirect_to.as_ref())?;
-        let instance_type = serving_type(application, name, self.instance_type.as_ref())?;
-        if application.domains.len() >= HOSTNAMES_PER_VERSION_MAX {
+        if self.is_primary == Some(true) {
+            check_primary(name, self.redirect_to.as_ref())?;
+        }
+        let instance_type = self.serving_type(application)?;
+        let only_chooses = self.is_primary.is_some() && application.domains.contains_key(name);
+        if application.domains.len() >= HOSTNAMES_PER_VERSION_MAX && !only_chooses {
             let reason = format!("an application can have at most {HOSTNAMES_PER_VERSION_MAX} domains");
             return Err(RejectionCode::LimitExceeded.with(reason));
         }
 
         if let Some(application) = change.application(id) {
-            application.domains.insert(name.clone(), instance_type);
+            let previous_type = application.domains.insert(name.clone(), instance_type);
             match &self.redirect_to {
                 Some(target) => application.rules.redirects.insert(name.clone(), target.clone()),
                 None => application.rules.redirects.remove(name),
             };
+            self.update_primary(application, previous_type.as_ref());
         }
         change.state.claims.insert(name.to_string(), id);
 
@@ -94,10 +138,28 @@ impl LogCommand for RemoveDomain {
         if let Some(application) = change.application(id) {
             application.domains.remove(name);
             application.rules.redirects.remove(name);
+            application.rules.primary_domains.remove(name);
         }
         release_claims(change, id);
         Ok(Outcome::Done)
     }
+}
+
+/// Makes a domain of the application the primary domain of its type, instead of another.
+pub(crate) fn make_primary(application: &mut Application, name: &HostPattern) {
+    let domains = &application.domains;
+    application.rules.primary_domains.retain(|other| domains.get(other) != domains.get(name));
+    application.rules.primary_domains.insert(name.clone());
+}
+
+/// Refuses a primary domain that cannot be a URL.
+pub(crate) fn check_primary(name: &HostPattern, redirect_to: Option<&HostPattern>) -> Result<(), Rejection> {
+    let reason = match redirect_to {
+        Some(target) => format!("`{name}` redirects, so it cannot be the primary domain: choose `{target}`"),
+        None if name.is_wildcard() => format!("`{name}` is a wildcard, so it cannot be the primary domain"),
+        None => return Ok(()),
+    };
+    Err(RejectionCode::Invalid.with(reason))
 }
 
 /// The hostname to which a domain redirects.

@@ -157,7 +157,13 @@ impl Machine {
         let application = self.application(application)?;
         let name = HostPattern::parse(&format!("host{number}.example.com")).unwrap();
         Some(if is_added {
-            Command::AddDomain(AddDomain { application, name, instance_type: None, redirect_to: None })
+            Command::AddDomain(AddDomain {
+                is_primary: None,
+                application,
+                name,
+                instance_type: None,
+                redirect_to: None,
+            })
         } else {
             Command::RemoveDomain(RemoveDomain { application, name })
         })

@@ -40,6 +40,7 @@ pub(crate) mod notified_endings;
 mod packages;
 mod placement;
 mod policies;
+mod primary_domains;
 mod problems;
 pub(crate) mod protection;
 mod proxies;

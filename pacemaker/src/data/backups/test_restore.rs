@@ -21,6 +21,7 @@ use pacemaker_views::data::backups::test_restores::{self, DueTest};
 use pacemaker_views::managed_servers::settings;
 use tokio::time::Instant;
 
+use crate::data::bucket::{PROBE_OBJECT, open_known};
 use crate::data::restores::RestoreResource;
 use crate::data::server_copies::WantedCopy;
 use crate::data::{Attempt, BackupRunner};
@@ -88,7 +89,7 @@ impl BackupRunner {
     async fn try_test(&self, due: &DueTest) -> Option<TestRestore> {
         let application = due.application;
         let service = &due.service;
-        if !self.is_good_time(due).await {
+        if !self.is_good_time(due).await || !self.does_bucket_respond().await {
             return None;
         }
 
@@ -134,10 +135,19 @@ impl BackupRunner {
             Err(ServiceError::NoSpace(_)) if due.backup.place == BackupLocation::Archive => {
                 return None;
             }
+            Err(_) if !self.does_bucket_respond().await => return None,
             Err(error) => (None, Some(error.to_string())),
         };
 
         Some(TestRestore { backup: due.backup.number, depth: due.depth, at: replica.now(), took, contents, failure })
+    }
+
+    /// False during an outage of the bucket. That says nothing about a backup, and is reported by those that write to it.
+    async fn does_bucket_respond(&self) -> bool {
+        let Some(number) = self.context.read(|state| state.buckets().current) else {
+            return true;
+        };
+        async { open_known(&self.context, number)?.written(PROBE_OBJECT).await }.await.is_ok()
     }
 
     /// False while the machine is busy and the test can wait.

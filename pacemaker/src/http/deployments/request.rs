@@ -90,6 +90,7 @@ impl Submission {
                 settings,
                 imports,
                 seeds: project.seeds,
+                uploads: project.uploads,
                 observation: project.observation,
             },
             plan: mask_secrets(project.plan, project.settings.iter().chain(&project.imports)),

@@ -1,4 +1,4 @@
-//! Looks up the facts about problems that are not in the state: free disk space, the locks of databases, and the
+//! Looks up the facts about problems that are not in the state: the reports of nodes, the locks of databases, and the
 //! output of failed crons.
 //!
 //! Every open page of the console asks for them again and again, so requests share each lookup for a moment.
@@ -8,14 +8,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::to_bytes;
-use common::id::{ApplicationId, InstanceId, NodeId, ServiceName};
+use common::id::{ApplicationId, InstanceId, ServiceName};
 use common::time::Span;
 use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, Shared, join_all};
 use host::screen::last_screen;
 use http::HeaderMap;
-use pacemaker_views::problems::DatabaseCheck;
 use pacemaker_views::problems::onsets::Onsets;
+use pacemaker_views::problems::{DatabaseCheck, Observations};
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
 
@@ -39,29 +39,31 @@ type Database = (ApplicationId, ServiceName);
 #[derive(Default)]
 pub(crate) struct Observer {
     pub(super) onsets: Mutex<Onsets>,
-    disks: RecentLookups<(), BTreeMap<NodeId, u64>>,
+    nodes: RecentLookups<(), Observations>,
     databases: RecentLookups<Database, DatabaseCheck>,
     cron_outputs: RecentLookups<InstanceId, String>,
 }
 
 impl Observer {
-    /// The free bytes on the disk of each node. Without a leader, there are no reports, and the result is empty.
-    pub(super) async fn free_disk(&self, api: &Api) -> BTreeMap<NodeId, u64> {
+    /// The facts that nodes have reported. Without a leader, there are no reports, and the result is empty.
+    pub(super) async fn of_nodes(&self, api: &Api) -> Observations {
         if !api.proposer.has_leader() {
-            return BTreeMap::new();
+            return Observations::default();
         }
 
         let leader = api.leader.clone();
-        let lookup = self.disks.get_or_start((), async move {
+        let lookup = self.nodes.get_or_start((), async move {
             let reports = timeout(LOOKUP_TIMEOUT.duration(), leader.node_reports()).await.ok()?.ok()?;
             let loads = reports.hearts.iter().map(|(node, heart)| (*node, heart.report.load));
             // A heart that has not measured its machine yet reports zeros.
-            Some(
-                loads
-                    .filter(|(_, load)| load.memory_total > 0)
-                    .map(|(node, load)| (node, load.disk_available))
-                    .collect(),
-            )
+            let free_disk =
+                loads.filter(|(_, load)| load.memory_total > 0).map(|(node, load)| (node, load.disk_available));
+            let mail_failures = reports.hearts.values().flat_map(|heart| heart.report.mail_failures.clone());
+            Some(Observations {
+                free_disk: free_disk.collect(),
+                mail_failures: mail_failures.collect(),
+                ..Observations::default()
+            })
         });
         lookup.await.unwrap_or_default()
     }

@@ -241,6 +241,7 @@ pub(super) const PERMISSIONS: &[(&str, &str, Permission)] = &[
     ("post", applications::REBUILD.path, User(Developer)),
     ("put", applications::SCALE.path, User(Developer)),
     ("post", applications::ACT_ON_VERSION.path, User(Developer)),
+    ("delete", applications::PURGE_ASSETS.path, User(Developer)),
     ("post", definitions::SET.path, User(Developer)),
     ("get", definitions::VALUES.path, User(Developer)),
     ("post", definitions::ROLL_BACK_CODE.path, User(Developer)),

@@ -11,6 +11,7 @@ use pacemaker_core::routes::hostnames::{cluster_hostnames, current_hostnames, sh
 
 use crate::certificates::due::{certified_hostnames, waiting_certificates};
 use crate::routes;
+use crate::routes::primary_domains::url_update;
 
 /// A certificate that is needed, and overdue for renewal.
 pub(crate) struct ExpiringCertificate {
@@ -118,8 +119,11 @@ pub fn domains_view(state: &State, application: ApplicationId) -> Option<Vec<Dom
             };
             let certificate = by_name.of(&name);
             let failure = state.certificates().failures.get(&name);
+            let is_primary = application.rules.primary_domains.iter().any(|primary| primary.as_str() == name);
 
             DomainView {
+                is_primary,
+                needs: if is_primary { url_update(application, &name) } else { None },
                 instance_type: spec.name.clone(),
                 source,
                 certified_until: certificate.map(|best| best.certificate.until),
@@ -138,6 +142,8 @@ pub fn domains_view(state: &State, application: ApplicationId) -> Option<Vec<Dom
         certified_until: None,
         failure: Some(format!("no instance type answers: release {} has no type `{type_name}`", version.number)),
         is_unanswered: true,
+        is_primary: false,
+        needs: None,
         redirect_to: domains::redirect_of(application, name.as_str()),
     });
 

@@ -17,6 +17,7 @@ use pacemaker_core::node_reports::NodeReports;
 use pacemaker_core::records::applications::Application;
 use pacemaker_core::toolchains::servers;
 
+use crate::routes::primary_domains::generated_urls;
 use crate::toolchains::view::toolchain_views;
 
 pub use self::supervisors::due_site_restarts;
@@ -70,6 +71,7 @@ pub fn outdated(state: &State, reports: &NodeReports, now: Timestamp) -> Vec<Out
         };
 
         rows.extend(outdated_recipe(state, application, now));
+        rows.extend(generated_urls(state, application, version));
         // The nodes' own programs get their fixes with the system.
         for mut tool in toolchain_views(application, version) {
             assess_tool(state, application.id, &mut tool, now);

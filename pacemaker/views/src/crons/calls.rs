@@ -16,6 +16,7 @@ use pacemaker_core::records::crons::decision::CronGrant;
 use pacemaker_core::records::instances::{Exposure, Instance};
 use pacemaker_core::routes::hostnames::{cluster_hostnames, shown_hostnames};
 
+use crate::routes::primary_domains::primary_domain;
 use crate::services;
 
 /// The variable whose value the requests of crons send as a bearer token, as on Vercel.
@@ -181,15 +182,16 @@ fn token_of(version: &Version, spec: &InstanceTypeSpec) -> Option<CronToken> {
     Some(if secrets.contains(TOKEN_VARIABLE) { CronToken::Sealed(value) } else { CronToken::Plain(value) })
 }
 
-/// The `Host` of requests that the cluster itself sends: the type's first hostname that is not a wildcard, or else
-/// the generated hostname that the version began with.
+/// The `Host` of requests that the cluster itself sends: the type's primary domain, its first hostname that is not a
+/// wildcard, or else the generated hostname that the version began with. It is also the hostname of the type's URL.
 pub(crate) fn internal_host(
     state: &State,
     application: &Application,
     version: &Version,
     spec: &InstanceTypeSpec,
 ) -> Option<String> {
-    if let Some(hostname) = spec.hostnames.iter().find(|hostname| !hostname.is_wildcard()) {
+    let declared = spec.hostnames.iter().find(|hostname| !hostname.is_wildcard());
+    if let Some(hostname) = primary_domain(application, version, spec).or(declared) {
         return Some(hostname.to_string());
     }
 

@@ -94,7 +94,7 @@ fn compile(
     leave_out_standbys(state, workspace, &mut spec);
     spec.add_kept_paths(&[&code.spec.keep, kept_paths, &definition.keep].concat()).map_err(invalid)?;
     if code.spec.overlaps_on_uploads() {
-        spec.allow_overlap_on_uploads();
+        spec.allow_overlap_on_uploads(&code.spec.keep);
     }
 
     *code.spec = spec;

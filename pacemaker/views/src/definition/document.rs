@@ -19,6 +19,7 @@ use pacemaker_core::records::settings::Value;
 use pacemaker_core::text::truncate_message;
 
 use crate::definition::{compile, is_secret};
+use crate::routes::primary_domains::with_primary_domains;
 
 /// The treatment of what a document does not mention.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -131,7 +132,7 @@ pub fn applied(
         quantities: merge(definition.quantities, document.quantities),
         services: definition.services,
         keep: union(definition.keep, document.keep),
-        domains: merge(definition.domains, document.domains),
+        domains: with_primary_domains(&before, merge(definition.domains, document.domains)),
         access: AccessRules {
             networks: union(definition.access.networks, document.allow),
             passwords: definition.access.passwords,

@@ -5,6 +5,7 @@ use common::application::keep::{self, KeptPath};
 use common::assignment::DISK_RESERVE_BYTES;
 use common::id::ApplicationId;
 use common::manifest::service::{self, MYSQL, POSTGRES};
+use common::protocol::Feature;
 use common::size::ByteSize;
 use pacemaker_core::State;
 use pacemaker_core::command::Rejection;
@@ -73,11 +74,7 @@ pub(super) fn keep_paths(draft: &mut Draft<'_>, suggested: &[KeptPath]) -> Resul
         draft.spec.add_kept_paths(&new).map_err(refusal)?;
     }
 
-    let had_overlap = draft.application.current_or_newest().is_some_and(|version| version.spec.overlaps_on_uploads());
-    let gets_overlap = is_first && keeps_new;
-    if had_overlap || gets_overlap {
-        draft.spec.allow_overlap_on_uploads();
-    }
+    allow_overlap(draft, is_first && keeps_new);
 
     if draft.spec.keep.iter().any(|path| !path.is_in(&current_paths)) {
         check_space_to_keep(state, reports, draft.application.id)?;
@@ -87,6 +84,20 @@ pub(super) fn keep_paths(draft: &mut Draft<'_>, suggested: &[KeptPath]) -> Resul
     }
 
     Ok(())
+}
+
+/// Lets releases overlap if they keep only uploads. A directory's name alone is trusted only in a new application.
+fn allow_overlap(draft: &mut Draft<'_>, trusts_names: bool) {
+    let overlapping = draft.application.current_or_newest().filter(|version| version.spec.overlaps_on_uploads());
+    let mut uploads = overlapping.map(|version| version.spec.keep.clone()).unwrap_or_default();
+    if draft.state.supports(Feature::DeclaredUploads) {
+        uploads.extend_from_slice(&draft.request.options.uploads);
+    }
+
+    let keeps_only_declared = draft.spec.keep.iter().all(|path| path.is_in(&uploads));
+    if trusts_names || overlapping.is_some() || keeps_only_declared {
+        draft.spec.allow_overlap_on_uploads(&uploads);
+    }
 }
 
 /// True if the project's files reference a database, or another workspace has both the database and the paths.

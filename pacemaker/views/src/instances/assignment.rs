@@ -16,6 +16,7 @@ use common::job::StepName;
 use common::manifest::runtime;
 use common::manifest::service::settings::SETTINGS_VARIABLE;
 use common::replication::{DIRECT_VARIABLE, SLOT_VARIABLE, STANDBY_SLOT};
+use common::rules::UPLOAD_LIMIT_VARIABLE;
 use common::secret::Secret;
 use common::time::Span;
 use common::toolchain::{MAJOR_VARIABLE, OpenTools};
@@ -29,6 +30,7 @@ use pacemaker_core::lookups::previews::roles::{last_template, previewed_original
 use pacemaker_core::lookups::{air_gaps, confinement};
 use pacemaker_core::procedures::rehearsing::release::release_for_build;
 use pacemaker_core::records::applications::{Application, TypeRef, Version};
+use pacemaker_core::records::certificates::Authority;
 use pacemaker_core::records::instances::Instance;
 use pacemaker_core::records::jobs::JobRecord;
 use pacemaker_core::records::settings::Sealed;
@@ -43,6 +45,7 @@ use crate::instances::grace;
 use crate::log_drains::assigned_log_drains;
 use crate::managed_servers::sleep;
 use crate::network::{firewall, peers};
+use crate::routes::primary_domains::primary_domain;
 use crate::{definition, isolation, kept_paths, services, toolchains, workspaces};
 
 /// The time limit of a command.
@@ -132,6 +135,9 @@ pub(super) fn instance_of(
     add_server_variables(state, application, node, &mut env);
     if let Some(tool) = servers::live_tool(application, version) {
         env.insert(MAJOR_VARIABLE.to_owned(), tool.wanted.clone());
+    }
+    if let Some(bytes) = spec.rules.forwarding.limits.body.filter(|_| spec.runtime.plugin.as_str() == runtime::PHP) {
+        env.insert(UPLOAD_LIMIT_VARIABLE.to_owned(), bytes.to_string());
     }
 
     let mut services = service_credentials(version);
@@ -368,7 +374,7 @@ fn assigned_command(
     })
 }
 
-fn subject(state: &State, application: &Application, version: &Version) -> Option<Subject> {
+pub(crate) fn subject(state: &State, application: &Application, version: &Version) -> Option<Subject> {
     let workspace = state.workspace_records().get(&application.workspace)?;
     let origin = version
         .repeats
@@ -401,7 +407,11 @@ fn public_urls(state: &State, application: &Application, version: &Version) -> B
         .filter(|spec| spec.is_public())
         .filter_map(|spec| {
             let host = calls::internal_host(state, application, version, spec)?;
-            Some((spec.name.clone(), format!("http://{host}/")))
+            // A domain's certificate may only arrive after the release has started, when its DNS has changed.
+            let awaits_certificate = primary_domain(application, version, spec).is_some()
+                && matches!(state.certificates().authority, Some(Authority::Acme(_)));
+            let scheme = if awaits_certificate { "https" } else { "http" };
+            Some((spec.name.clone(), format!("{scheme}://{host}/")))
         })
         .collect()
 }

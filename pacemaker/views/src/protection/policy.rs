@@ -54,6 +54,7 @@ const fn key<P, Q, B, A>(endpoint: &Endpoint<P, Q, B, A>) -> (&'static str, &'st
 const POLICIES: &[(Policy, &[(&str, &str)])] = &[
     (Policy::Free, endpoints! {
         account [END_SESSION END_OTHER_SESSIONS SET_SECOND_FACTOR]
+        applications [PURGE_ASSETS]
         backups [TEMPORARY UPLOAD BACK_UP_SET]
         buckets [BUCKET UNKNOWN]
         certificates [ADD REMOVE SET_AUTHORITY]

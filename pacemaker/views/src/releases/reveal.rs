@@ -3,13 +3,19 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use common::assignment::ServiceCredentials;
+use common::credentials::SERVICES_VARIABLE;
 use common::id::InstanceTypeName;
 use common::settings::VariableName;
-use pacemaker_core::records::applications::Application;
+use pacemaker_core::State;
+use pacemaker_core::lookups::confinement::confinement;
 use pacemaker_core::records::applications::queries::apply_settings;
+use pacemaker_core::records::applications::{Application, TypeRef};
 use pacemaker_core::releases::change::settings_of_application;
 use pacemaker_core::services::service_credentials;
 
+use crate::instances::assignment;
+use crate::network::peers;
+use crate::routes::addresses::Addresses;
 use crate::services;
 
 /// Variables whose secrets have not been opened yet.
@@ -23,6 +29,31 @@ pub struct SealedVariables {
     pub secrets: BTreeSet<String>,
     /// The credentials that values may refer to.
     pub services: ServiceCredentials,
+    /// The URLs that values may refer to.
+    pub urls: BTreeMap<InstanceTypeName, String>,
+}
+
+impl SealedVariables {
+    /// Gives the services and the URLs the addresses that the application's instances have.
+    pub fn add_addresses(&mut self, state: &State, application: &Application, addresses: &Addresses<'_>) {
+        let Some(version) = application.current_or_newest() else { return };
+        if let Some(mut subject) = assignment::subject(state, application, version) {
+            addresses.complete_urls(&mut subject);
+            self.urls = subject.urls;
+        }
+
+        let name = self.instance_type.as_ref();
+        let types = version.types().filter(|spec| name.is_none_or(|name| *name == spec.name));
+        let Some(spec) = types.min_by_key(|spec| !spec.is_public()) else { return };
+        let placed = state.instances_of(version).find(|instance| instance.instance_type == spec.name);
+        let Some(node) = placed.map(|instance| instance.node).or_else(|| state.node_records().keys().next().copied())
+        else {
+            return;
+        };
+
+        let confinement = confinement(state, application, version);
+        peers::network_of(state, node, TypeRef { application, version, spec }, confinement, &mut self.services);
+    }
 }
 
 /// The set of variables that contains `name`. If a type is given, only its variables are searched. Otherwise the
@@ -41,7 +72,7 @@ pub fn variables_with(
     owners
         .into_iter()
         .map(|owner| sealed_variables(application, owner))
-        .find(|variables| variables.env.contains_key(name.as_str()))
+        .find(|variables| variables.env.contains_key(name.as_str()) || name.as_str() == SERVICES_VARIABLE)
 }
 
 fn sealed_variables(application: &Application, instance_type: Option<&InstanceTypeName>) -> SealedVariables {

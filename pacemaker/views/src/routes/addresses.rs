@@ -42,8 +42,11 @@ impl Addresses<'_> {
     /// cluster's own authority.
     pub fn complete_urls(&self, subject: &mut Subject) {
         for url in subject.urls.values_mut() {
-            let hostname = url.trim_start_matches("http://").trim_end_matches('/');
-            *url = self.url(hostname);
+            *url = match url.trim_end_matches('/').split_once("://") {
+                Some(("https", hostname)) => self.ports.url(hostname, true),
+                Some((_, hostname)) => self.url(hostname),
+                None => continue,
+            };
         }
     }
 }

@@ -2,6 +2,7 @@
 //!
 //! `pacemaker_core::routes::table` derives the routes of each application, and decides which instances are backends.
 
+mod assets;
 pub(crate) mod paths;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,6 +22,7 @@ use pacemaker_core::routes::hostnames::{current_hostnames, routed_types, type_ho
 use pacemaker_core::routes::table::{self, api_hostnames};
 
 use crate::routes::https;
+use crate::routes::primary_domains::primary_domain;
 
 /// The complete routing table.
 pub fn routes(state: &State) -> RoutingTable {
@@ -37,6 +39,7 @@ pub fn routes(state: &State) -> RoutingTable {
         former_apis: api_hostnames(state).skip(1).collect(),
         https_by_default: https::default_hostnames(state),
         trusted_clients: state.network().trusted_clients.clone(),
+        earlier_assets: assets::sources(state),
     }
 }
 
@@ -111,6 +114,8 @@ pub(crate) fn reachable_hostnames<'a>(
                 for other_name in generated.skip(1) {
                     names.retain(|name| *name != other_name);
                 }
+                let primary = primary_domain(application, version, instance_type);
+                names.sort_by_key(|name| primary.is_none_or(|primary| primary.as_str() != name));
                 names
             } else {
                 version_hostname(state, application, version, instance_type).into_iter().collect()

@@ -12,7 +12,7 @@ use common::rules::BackendProtocol;
 use common::statistics::Subject;
 use common::time::Span;
 use http::HeaderValue;
-use pacemaker_client::Waker;
+use pacemaker_client::{AssetClient, Waker};
 use tokio::sync::Notify;
 
 use super::{CompiledRoute, CompiledTable, CompiledWeight, HttpsRedirect};
@@ -21,6 +21,7 @@ use crate::connections::keyring::Keyring;
 use crate::rules::RuleCompiler;
 use crate::statistics::tally::{Tallies, TallySender};
 use crate::statistics::{RetiredCounters, RouteLabels, RouteStatistics};
+use crate::upstream::assets::AssetRegistry;
 use crate::upstream::backend::Backend;
 use crate::upstream::sleep::AwakeLease;
 
@@ -79,6 +80,7 @@ pub(crate) struct Registry {
     statistics: HashMap<(ApplicationId, InstanceTypeName), Arc<RouteStatistics>>,
     retired: RetiredCounters,
     rules: RuleCompiler,
+    assets: AssetRegistry,
     free_slots: Vec<usize>,
     slots: usize,
     numbers: u64,
@@ -107,6 +109,7 @@ impl Registry {
             statistics: HashMap::new(),
             retired: RetiredCounters::default(),
             rules: RuleCompiler::default(),
+            assets: AssetRegistry::default(),
             free_slots: Vec::new(),
             slots: 0,
             numbers: 0,
@@ -145,6 +148,9 @@ impl Registry {
         };
 
         self.rules.begin(table);
+        if let Some(waker) = &self.waker {
+            self.assets.update(&table.earlier_assets, &AssetClient::new(waker.clone()));
+        }
         let mut statistics = HashMap::new();
         for (pattern, route) in &table.routes {
             let tcp = route.rules.tcp;
@@ -207,6 +213,7 @@ impl Registry {
         });
 
         let key = (route.application, route.instance_type.clone());
+        let earlier_assets = self.assets.releases(&key);
         let counters = statistics.entry(key).or_insert_with_key(|key| {
             self.statistics.get(key).cloned().unwrap_or_else(|| {
                 let no_backend = self.tallies(route, None);
@@ -232,6 +239,7 @@ impl Registry {
             application: route.application,
             rules: has_rules.then(|| self.rules.compile(route)),
             weighted,
+            earlier_assets,
         }
     }
 

@@ -113,6 +113,7 @@ impl Plan {
                 settings: self.settings.clone(),
                 imports: settings::imports(manifest),
                 seeds: package.seeds.clone(),
+                uploads: manifest.needs.uploads.clone(),
                 observation: self.observation.clone(),
             },
             confirms: None,

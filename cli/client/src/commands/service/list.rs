@@ -15,6 +15,7 @@ use host::printable;
 use serde::Serialize;
 
 use super::orders::ApplicationService;
+use super::reset::database_kind;
 use super::{ServiceTarget, choose, recover};
 use crate::connection::Connection;
 use crate::error::CommandResult;
@@ -143,6 +144,10 @@ fn describe(application: &ApplicationView, output: &ServiceOutput) -> String {
     }
     lines.extend(server_lines(application, service));
     lines.extend(size.map(|size| format!("size     {}", ByteSize(size))));
+    if service.is_used && database_kind(service).is_some() {
+        let command = format!("pm service show {} {} --credentials", application_argument(application), service.name);
+        lines.push(format!("login    `{command}` shows the host, the user and the password"));
+    }
     lines.extend(activity.iter().flat_map(activity_lines));
 
     lines.push(match service.plan {

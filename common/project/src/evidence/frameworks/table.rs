@@ -85,6 +85,9 @@ const NO_OTHER_SERVER: Sign = NoText(r"^(app|main|server)\.py$", r"aiohttp|torna
 const PRISMA_8: &str = r#""prisma": *"[~^]?([89]|\d\d)\b|"@prisma/orm-"#;
 const NEW_PRISMA: Sign = Text(r"^package\.json$", PRISMA_8);
 const OLD_PRISMA: Sign = NoText(r"^package\.json$", PRISMA_8);
+/// The length of a key that a framework would otherwise make at each build, which breaks the pages that are open. It is
+/// read as Base64, so this gives a key for AES-192.
+const BUILD_KEY_LENGTH: usize = 32;
 const NEXT_EXPORT: &str = r#"(?m)^[^/\n]*\boutput: *['"]export"#;
 
 const CONDITIONAL_OUTPUT: &str = r"(\?|&&|\bif \([^{]*)\s*\{[^}]*\boutput:";
@@ -163,14 +166,16 @@ pub(super) const NODE: &[Framework] = &[
         replaces: Some("next start"), output: Some(Pages("out", "_next/static", "next build")), ..DEFAULT },
     // Next.js can be part of the project's own server.
     Framework { name: "Next.js", signs: &[Package("next"), NoPath(r"^server\.js$")], development: &["next dev"],
-        output: Some(Server("next start")), variables: &[("NEXT_TELEMETRY_DISABLED", "1")], ..DEFAULT },
+        output: Some(Server("next start")), variables: &[("NEXT_TELEMETRY_DISABLED", "1")],
+        secrets: &[("NEXT_SERVER_ACTIONS_ENCRYPTION_KEY", BUILD_KEY_LENGTH)], ..DEFAULT },
     Framework { name: "React Router",
         signs: &[Package("@react-router/dev"), Text(r"^react-router\.config\.", r"(?m)^[^/\n]*\bssr: *false")],
         output: Some(SinglePage("build/client", "assets")), ..DEFAULT },
     Framework { name: "React Router", signs: &[Package("@react-router/serve")], development: &["react-router dev"],
         output: Some(Server("react-router-serve build/server/index.js")), ..DEFAULT },
     Framework { name: "Astro", signs: &[Package("@astrojs/node")],
-        output: Some(Server("node dist/server/entry.mjs")), variables: &[ALL_ADDRESSES], ..DEFAULT },
+        output: Some(Server("node dist/server/entry.mjs")), variables: &[ALL_ADDRESSES],
+        secrets: &[("ASTRO_KEY", BUILD_KEY_LENGTH)], ..DEFAULT },
     // A TypeScript file outside of `src` moves the result of the build.
     Framework { name: "NestJS",
         signs: &[Package("@nestjs/core"), Text(r"^package\.json$", r#""build": *"[^"]*nest build"#)],

@@ -167,6 +167,29 @@ fn url_host_with_a_local_url_gets_the_address() {
 }
 
 #[test]
+fn url_with_the_projects_own_prefix_gets_the_address_but_that_of_another_service_does_not() {
+    let settings =
+        "SITE_URL = os.getenv('SHOP_SITE_URL', 'http://localhost:8000')\nTICKETS = os.getenv('JIRA_SITE_URL')\n";
+
+    check(&django("Django", settings), &["SHOP_SITE_URL is `${{app.url}}`", "!JIRA_SITE_URL is"]);
+}
+
+#[test]
+fn media_root_counts_as_uploads_unless_the_database_is_in_it() {
+    for (database, is_uploads) in [("db.sqlite3", true), ("attachments/db.sqlite3", false)] {
+        let settings = format!(
+            "BASE_DIR = Path(__file__).resolve().parent.parent\nMEDIA_ROOT = BASE_DIR / 'attachments'\n\
+             DATABASES = {{'default': {{'ENGINE': 'django.db.backends.sqlite3', 'NAME': BASE_DIR / '{database}'}}}}\n"
+        );
+        let existing = ExistingApplication::default();
+
+        let project = detect_with(&django("Django", &settings), &[], Approach::LanguageWithPort, &existing).unwrap();
+
+        assert_eq!(project.needs.uploads.len(), usize::from(is_uploads), "{database}");
+    }
+}
+
+#[test]
 fn server_and_settings_come_from_the_same_django_project() {
     let entry = |package: &str| {
         format!("import django\nos.environ.setdefault('DJANGO_SETTINGS_MODULE', '{package}.settings')\n")

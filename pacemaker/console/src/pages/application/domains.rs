@@ -6,14 +6,15 @@ use axum::Router;
 use axum::extract::Path;
 use axum::response::Redirect;
 use common::api::NoQuery;
-use common::api::domains::{ADD, AddDomain, CHECK, DomainSource, DomainView, LIST, REMOVE};
+use common::api::applications::{REBUILD, RESTART, RebuildRequest};
+use common::api::domains::{ADD, AddDomain, CHECK, DomainSource, DomainView, LIST, REMOVE, UrlUpdate};
 use common::id::{ApplicationId, HostPattern};
 use maud::{Html, html};
 use node::hostname;
 use node::tls::wall_clock;
 use serde::Deserialize;
 
-use super::ApplicationPage;
+use super::{ApplicationPage, redirect_to_job};
 use crate::Console;
 use crate::api_calls::{PageResult, Refusal, Visitor};
 use crate::fields::{field, parse};
@@ -24,6 +25,8 @@ pub(super) fn routes() -> Router<Arc<Console>> {
     Router::new()
         .route("/apps/{application}/domains", page(show).merge(form(add)))
         .route("/apps/{application}/domains/check", form(check).get(redirect_to_list))
+        .route("/apps/{application}/domains/primary", form(make_primary))
+        .route("/apps/{application}/domains/update", form(update_url))
         .route("/apps/{application}/domains/remove", form(remove))
 }
 
@@ -87,6 +90,11 @@ fn row(app: &ApplicationPage, domain: &DomainView) -> Html {
             th scope="row" {
                 (wrapping(&domain.name))
                 @if let Some(to) = &domain.redirect_to { small { "redirects to " (wrapping(&to.to_string())) } }
+                @if domain.needs.is_some() {
+                    small { "Primary: becomes the application's URL with the next release" }
+                } @else if domain.is_primary {
+                    small { "Primary: the application's URL" }
+                }
                 small .narrow {
                     @let is_certified = domain.certified_until.is_some_and(|until| until >= wall_clock());
                     @if is_certified { "HTTPS" } @else { "No certificate" }
@@ -108,7 +116,13 @@ fn row(app: &ApplicationPage, domain: &DomainView) -> Html {
             }
             td .actions { @if app.may_change() && domain.source != DomainSource::Cluster {
                 (action_form("check", html! { button .quiet { "Check" } }))
+                @if domain.needs.is_some() {
+                    (action_form("update", html! { button .quiet { "Use now" } }))
+                }
                 @if domain.source == DomainSource::Added {
+                    @if !domain.is_primary && domain.redirect_to.is_none() && !domain.name.starts_with('*') {
+                        (action_form("primary", html! { button .quiet { "Make primary" } }))
+                    }
                     (action_form("remove", html! { button .quiet .danger { "Remove" } }))
                 }
             } }
@@ -145,6 +159,23 @@ async fn add(visitor: Visitor, id: ApplicationId, form: DomainForm) -> PageResul
         AddDomain { redirect_to: non_empty(&form.redirect_to).map(parse).transpose()?, ..AddDomain::default() };
     visitor.change(&ADD, (id, domain), &request).await?;
     check(visitor, id, form).await
+}
+
+async fn make_primary(visitor: Visitor, id: ApplicationId, form: DomainForm) -> PageResult<FormResponse> {
+    let request = AddDomain { primary: Some(true), ..AddDomain::default() };
+    visitor.change(&ADD, (id, form.pattern()?), &request).await?;
+    redirect(format!("/apps/{id}/domains"))
+}
+
+/// Makes the release that uses the primary domain.
+async fn update_url(visitor: Visitor, id: ApplicationId, form: DomainForm) -> PageResult<FormResponse> {
+    let domains = visitor.get(&LIST, id, &NoQuery {}).await?;
+    let rebuild = RebuildRequest { confirms: visitor.consent.comparison(), ..RebuildRequest::PLAIN };
+    match domains.iter().find(|domain| domain.name == form.domain).and_then(|domain| domain.needs) {
+        Some(UrlUpdate::Restart) => redirect_to_job(&visitor.change(&RESTART, id, &()).await?),
+        Some(UrlUpdate::Rebuild) => redirect_to_job(&visitor.change(&REBUILD, id, &rebuild).await?),
+        None => redirect(format!("/apps/{id}/domains")),
+    }
 }
 
 async fn check(visitor: Visitor, id: ApplicationId, form: DomainForm) -> PageResult<FormResponse> {

@@ -391,6 +391,7 @@ impl Version {
         has_same_services
             && (&spec.home, &spec.keep, spec.logs) == (&other_spec.home, &other_spec.keep, other_spec.logs)
             && (self.has_sandbox, &self.former_hostname) == (other.has_sandbox, &other.former_hostname)
+            && self.primary_domains == other.primary_domains
             && (self.credentials.is_none() || self.credentials == other.credentials)
     }
 

@@ -139,7 +139,10 @@ pub(super) fn random_definition(world: &mut World, workspace: &str) -> Definitio
 }
 
 pub(super) fn domain(name: &str) -> (HostPattern, DomainDocument) {
-    (HostPattern::parse(name).unwrap(), DomainDocument { instance_type: type_name("web"), redirect_to: None })
+    (
+        HostPattern::parse(name).unwrap(),
+        DomainDocument { instance_type: type_name("web"), redirect_to: None, primary: None },
+    )
 }
 
 pub(super) fn outside_service(variant: u64) -> ServiceSpec {

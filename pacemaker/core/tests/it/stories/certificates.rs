@@ -116,6 +116,7 @@ fn generated_hostnames_wait_only_for_first_certificates_of_others() {
         let name = format!("shop{number}.example.com");
         world
             .apply(&Command::AddDomain(AddDomain {
+                is_primary: None,
                 application,
                 name: HostPattern::parse(&name).unwrap(),
                 instance_type: Some(InstanceTypeName::parse("t10").unwrap()),
@@ -162,6 +163,7 @@ fn hostname_that_no_ca_will_sign_is_listed_with_the_reason() {
     let mut world = World::new(4, 1);
     let application = world.deploy_ok(&hello(1)).application;
     let add = Command::AddDomain(AddDomain {
+        is_primary: None,
         application,
         name: HostPattern::parse("my_shop.example.com").unwrap(),
         instance_type: None,
@@ -188,7 +190,13 @@ fn removed_domain_is_not_reported_as_missing_a_certificate() {
     let now = world.now;
     set(&mut world, Some(public()), now);
     let name = HostPattern::parse("shop.example.com").unwrap();
-    let add = Command::AddDomain(AddDomain { application, name: name.clone(), instance_type: None, redirect_to: None });
+    let add = Command::AddDomain(AddDomain {
+        is_primary: None,
+        application,
+        name: name.clone(),
+        instance_type: None,
+        redirect_to: None,
+    });
     world.apply(&add).unwrap();
 
     for subject in ["shop.example.com", "https://ca.test"] {

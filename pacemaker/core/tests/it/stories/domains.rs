@@ -21,6 +21,7 @@ const API: &str = "paasmaker.cluster.test";
 
 fn add(application: ApplicationId, name: &str) -> Command {
     Command::AddDomain(AddDomain {
+        is_primary: None,
         application,
         name: HostPattern::parse(name).unwrap(),
         instance_type: None,
@@ -182,6 +183,7 @@ fn domain_whose_type_is_gone_is_listed_with_the_reason() {
     let application = world.deploy_ok(&first).application;
     let for_type = |wanted: &str| {
         Command::AddDomain(AddDomain {
+            is_primary: None,
             application,
             name: HostPattern::parse("shop.example.com").unwrap(),
             instance_type: Some(InstanceTypeName::parse(wanted).unwrap()),
@@ -207,6 +209,7 @@ fn domain_is_refused_if_the_manifest_routes_it_to_another_type() {
     let application = world.deploy_ok(&spec).application;
     let for_type = |wanted: &str| {
         Command::AddDomain(AddDomain {
+            is_primary: None,
             application,
             name: HostPattern::parse("shop.example.com").unwrap(),
             instance_type: Some(InstanceTypeName::parse(wanted).unwrap()),

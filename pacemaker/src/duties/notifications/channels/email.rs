@@ -5,9 +5,9 @@ use lettre::message::Mailbox;
 use lettre::message::header::ContentType;
 use lettre::transport::smtp::AsyncSmtpTransportBuilder;
 use lettre::transport::smtp::authentication::Credentials;
-use lettre::transport::smtp::client::{Tls, TlsParameters};
 use lettre::transport::smtp::extension::ClientId;
-use lettre::{AsyncSmtpTransport, AsyncTransport as _, Message, Tokio1Executor};
+use lettre::{AsyncTransport as _, Message, Tokio1Executor};
+use node::mail::{self, MailLogin};
 use pacemaker_core::records::notifications::MailServer;
 use reqwest::Url;
 
@@ -15,9 +15,6 @@ use super::{Sender, details};
 
 /// The name under which the password of the mail server is sealed.
 pub(crate) const MAIL_PASSWORD: &str = "PM_MAIL_PASSWORD";
-/// The ports for submission with STARTTLS and with TLS.
-const STARTTLS_PORT: u16 = 587;
-const TLS_PORT: u16 = 465;
 
 pub(super) async fn send(sender: &Sender, to: &str, message: &Notification, id: &str) -> Result<(), String> {
     let server = sender
@@ -61,27 +58,14 @@ pub(super) async fn send(sender: &Sender, to: &str, message: &Notification, id: 
 }
 
 /// Checks the settings of a mail server, and returns how to connect to it, and the sender.
-///
-/// A password is sent only over TLS. A relay that needs no password may also work without TLS.
 pub(crate) fn check_mail_server(server: &MailServer) -> Result<(AsyncSmtpTransportBuilder, Mailbox), String> {
     let invalid = "the URL must be smtp://HOST[:PORT] or smtps://HOST[:PORT], without a name or password";
     let url = Url::parse(&server.url).map_err(|_| invalid)?;
     if !url.username().is_empty() || url.password().is_some() {
         return Err(invalid.to_owned());
     }
-    let host = url.host_str().ok_or(invalid)?.trim_matches(['[', ']']);
 
-    let parameters = TlsParameters::new(host.to_owned()).map_err(|error| error.to_string())?;
-    let (port, tls) = match url.scheme() {
-        "smtps" => (TLS_PORT, Tls::Wrapper(parameters)),
-        "smtp" if server.login.is_some() => (STARTTLS_PORT, Tls::Required(parameters)),
-        // A relay on this machine usually offers STARTTLS with a certificate that it has signed itself.
-        "smtp" if matches!(host, "localhost" | "127.0.0.1" | "::1") => (STARTTLS_PORT, Tls::None),
-        "smtp" => (STARTTLS_PORT, Tls::Opportunistic(parameters)),
-        _ => return Err(invalid.to_owned()),
-    };
-
-    let from = server.from.parse().map_err(|_| "the sender is not an email address")?;
-    let transport = AsyncSmtpTransport::<Tokio1Executor>::builder_dangerous(host);
-    Ok((transport.port(url.port().unwrap_or(port)).tls(tls), from))
+    let login = if server.login.is_some() { MailLogin::Password } else { MailLogin::Anonymous };
+    let transport = mail::transport(&url, login).ok_or(invalid)?;
+    Ok((transport, server.from.parse().map_err(|_| "the sender is not an email address")?))
 }

@@ -1,0 +1,81 @@
+//! Keeps the hashed files of releases for routers, after their instances are gone. [`common::assets`] has an overview.
+//!
+//! Only a release knows which of its files are public, and at which URLs. So `search` lists the candidates when an
+//! instance first runs, `probe` asks that instance for samples, and `store` links the files that it serves to everyone.
+
+mod probe;
+mod search;
+pub(crate) mod store;
+
+use std::io;
+use std::path::PathBuf;
+
+use common::assignment::AssignedInstance;
+use common::id::InstanceId;
+
+use self::probe::Prober;
+use self::store::AssetStore;
+use crate::instances::execute::Executor;
+
+/// The facts about an instance that are needed to collect its files.
+#[derive(Clone, Debug)]
+pub(crate) struct AssetCollection {
+    instance: InstanceId,
+    store: AssetStore,
+    hostname: String,
+    /// The kept paths, relative to the release's files.
+    kept: Vec<PathBuf>,
+    /// The directories that the instance serves, by the beginning of a URL's path.
+    mounts: Vec<(String, String)>,
+}
+
+impl AssetCollection {
+    /// None for an instance that gets no requests from visitors.
+    pub(crate) fn of(executor: &Executor, assigned: &AssignedInstance) -> Option<Self> {
+        let is_public = assigned.subject.urls.contains_key(&assigned.instance_type);
+        if assigned.is_server || (!is_public && assigned.static_files.is_empty()) {
+            return None;
+        }
+
+        let application = assigned.subject.application_id;
+        let kept = assigned.keep.iter().flat_map(|keep| &keep.paths).map(|path| path.relative().to_owned());
+        let volumes = assigned.runtime.image().into_iter().flat_map(|image| &image.volumes);
+        Some(Self {
+            instance: assigned.id,
+            store: AssetStore::of(
+                &executor.directories,
+                application,
+                &assigned.package.digest,
+                &assigned.instance_type,
+            ),
+            hostname: assigned.hostname.clone()?,
+            kept: kept.chain(volumes.map(|volume| volume.path.trim_start_matches('/').into())).collect(),
+            mounts: assigned.static_files.clone().into_iter().collect(),
+        })
+    }
+
+    /// Collects the files in the background, unless another instance of the release has done so.
+    pub(crate) fn begin(self, executor: &Executor) {
+        let shared = executor.clone();
+        executor.spawn(async move {
+            let instance = self.instance;
+            if let Some(Err(error)) = shared.shutdown.run_until_cancelled(self.collect(&shared)).await {
+                tracing::info!(%instance, %error, "could not keep the hashed files of a release for open tabs");
+            }
+        });
+    }
+
+    async fn collect(self, executor: &Executor) -> io::Result<()> {
+        let _turn = executor.asset_collections.lock().await;
+        let server = executor.servers.lock().get(&self.instance).cloned();
+        let Some(server) = server.filter(|_| !self.store.exists()) else {
+            return Ok(());
+        };
+
+        let Self { instance, store, hostname, kept, mounts } = self;
+        let directory = executor.directories.instance(instance);
+        let groups = host::blocking(move || search::groups(&directory, &kept)).await?;
+        let public = Prober::new(server.address(), hostname, &mounts).public_groups(groups).await?;
+        host::blocking(move || store.create(public)).await
+    }
+}
