@@ -86,15 +86,6 @@ pub fn default_variables(plugin: &str) -> impl Iterator<Item = &'static str> {
     service::kind(plugin).into_iter().flat_map(|kind| kind.variables).map(|(name, _)| *name)
 }
 
-/// The variable in which processes get the credentials of all services.
-pub const SERVICES_VARIABLE: &str = "PM_SERVICES";
-
-/// The value of [`SERVICES_VARIABLE`].
-pub fn services_json(services: &ServiceCredentials) -> String {
-    Value::Object(services.iter().map(|(name, credentials)| (name.clone(), credentials.reveal().clone())).collect())
-        .to_string()
-}
-
 /// The value of a variable that is made from credentials; none for other variables.
 pub fn fill(value: &str, credentials: &ServiceCredentials) -> Option<String> {
     let (service, template) = value.strip_prefix(MARKER)?.split_once(MARKER)?;

@@ -1,21 +1,26 @@
 //! Keeps the hashed files of releases for routers, after their instances are gone. [`common::assets`] has an overview.
 //!
 //! Only a release knows which of its files are public, and at which URLs. So `search` lists the candidates when an
-//! instance first runs, `probe` asks that instance for samples, and `store` links the files that it serves to everyone.
+//! instance first runs, `probe` asks that instance for them, and `store` links the files that it serves to everyone.
 
 mod probe;
 mod search;
 pub(crate) mod store;
 
 use std::io;
+use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use common::assignment::AssignedInstance;
 use common::id::InstanceId;
 
-use self::probe::Prober;
+use self::probe::{Certainty, Prober};
 use self::store::AssetStore;
 use crate::instances::execute::Executor;
+
+/// The time before each attempt. An instance may fail its first requests while it warms up.
+const ATTEMPT_DELAYS: [Duration; 3] = [Duration::ZERO, Duration::from_secs(10), Duration::from_mins(1)];
 
 /// The facts about an instance that are needed to collect its files.
 #[derive(Clone, Debug)]
@@ -58,24 +63,34 @@ impl AssetCollection {
     pub(crate) fn begin(self, executor: &Executor) {
         let shared = executor.clone();
         executor.spawn(async move {
-            let instance = self.instance;
-            if let Some(Err(error)) = shared.shutdown.run_until_cancelled(self.collect(&shared)).await {
-                tracing::info!(%instance, %error, "could not keep the hashed files of a release for open tabs");
-            }
+            shared.shutdown.run_until_cancelled(self.collect(&shared)).await;
         });
     }
 
-    async fn collect(self, executor: &Executor) -> io::Result<()> {
-        let _turn = executor.asset_collections.lock().await;
-        let server = executor.servers.lock().get(&self.instance).cloned();
-        let Some(server) = server.filter(|_| !self.store.exists()) else {
-            return Ok(());
-        };
+    async fn collect(&self, executor: &Executor) {
+        for delay in ATTEMPT_DELAYS {
+            host::delay(delay).await;
+            let _turn = executor.asset_collections.lock().await;
+            let server = executor.servers.lock().get(&self.instance).cloned();
+            let Some(server) = server.filter(|_| !(delay.is_zero() && self.store.exists())) else { return };
 
-        let Self { instance, store, hostname, kept, mounts } = self;
+            match self.attempt(executor, server.address()).await {
+                Ok(Certainty::Sure) => return,
+                Ok(Certainty::Unsure) => {}
+                Err(error) => {
+                    let instance = self.instance;
+                    tracing::info!(%instance, %error, "could not keep the hashed files of a release for open tabs");
+                }
+            }
+        }
+    }
+
+    async fn attempt(&self, executor: &Executor, address: SocketAddr) -> io::Result<Certainty> {
+        let Self { instance, store, hostname, kept, mounts } = self.clone();
         let directory = executor.directories.instance(instance);
         let groups = host::blocking(move || search::groups(&directory, &kept)).await?;
-        let public = Prober::new(server.address(), hostname, &mounts).public_groups(groups).await?;
-        host::blocking(move || store.create(public)).await
+        let (public, certainty) = Prober::new(address, hostname, &mounts).public_groups(groups).await?;
+        host::blocking(move || store.create(public)).await?;
+        Ok(certainty)
     }
 }

@@ -15,6 +15,7 @@ ONE_NODE = "there is only one node"
 SERVICES = [
     command("POST /v1/services", ADD_DIRECTORY, is_ordinary=True),
     request("PUT ~/services/{service}", '{"plugin": "paasmaker.service.filesystem"}', {"service": "reports"}),
+    command("POST ~/services/{service}/revealed-credentials", "pm service show $application db --credentials"),
     command("POST ~/services/{service}/password", "pm service rotate $application db"),
     command("POST ~/services/{service}/detach", DETACH),
     command("DELETE ~/services/{service}", "pm service delete $application db --yes", refusal="the service is in use"),

@@ -2,7 +2,8 @@
 //!
 //! Every request can safely be repeated: it only reads, or it has an `Idempotency-Key`, an offset, a sequence number
 //! or the node's own key. So if a pacemaker is unreachable, drops the connection or is busy (503), the next one is
-//! tried. So it is if a pacemaker is cut off from the leader, and may have an old state. The exception is a stream of input, which can be sent only once.
+//! tried. So it is if a pacemaker is cut off from the leader, and may have an old state.
+//! The exception is a stream of input, which can be sent only once.
 
 mod http;
 mod protocol;

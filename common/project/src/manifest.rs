@@ -42,7 +42,7 @@ impl DetectedProject {
 pub(crate) fn finish(mut draft: Draft, existing: &ExistingApplication) -> DetectedProject {
     pinned::apply(&mut draft, existing.record.pins());
     // An unknown database may be among the uploads. Upgrade from format 7: its pacemakers refuse the list.
-    if draft.needs.may_create_database || existing.record == PlanRecord::Format7 {
+    if draft.needs.may_create_database || draft.needs.hides_its_files || existing.record == PlanRecord::Format7 {
         draft.needs.uploads.clear();
     }
     // Upgrade from format 7: its pacemakers recognize a plan by these variables.

@@ -60,7 +60,8 @@ pub struct AddDomain {
     pub instance_type: Option<InstanceTypeName>,
     /// The hostname to which routers redirect its requests.
     pub redirect_to: Option<HostPattern>,
-    /// True to make it the URL of its type, from the next release on. If omitted, only a type's first domain becomes that.
+    /// True to make it the URL of its type, from the next release on.
+    /// If omitted, only a type's first domain becomes that.
     pub primary: Option<bool>,
 }
 

@@ -48,6 +48,17 @@ pub const REVEAL: Endpoint<ApplicationId, NoQuery, Json<RevealRequest>, Json<Rev
 )
 .role(UserRole::Developer);
 
+/// Read the credentials of a service, as its application has them.
+pub const REVEAL_CREDENTIALS: Endpoint<(ApplicationId, ServiceName), NoQuery, (), Json<Credentials>> = Endpoint::post(
+    "/v1/applications/{application}/services/{service}/revealed-credentials",
+    "read the credentials",
+    "Read the host, user, password and other credentials of a service; the audit log records this",
+)
+.role(UserRole::Developer);
+
+/// The credentials of a service by their keys, such as `hostname` and `password`.
+pub type Credentials = BTreeMap<String, serde_json::Value>;
+
 /// A request to read a variable.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]

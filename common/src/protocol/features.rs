@@ -76,5 +76,6 @@ features! {
         PrimaryDomains: "primary domains",
         EarlierAssets: "serving the hashed files of earlier releases",
         DeclaredUploads: "overlapping releases with any directory of uploads",
+        RevealedCredentials: "showing the credentials of a service",
     ],
 }

@@ -1,6 +1,7 @@
 //! Finds out which groups of files an instance serves to a visitor without a login, and at which URLs.
 //!
-//! A group is public if the instance responds with the exact content of its smallest file.
+//! A group has a URL if the instance responds there with the exact content of its smallest file. Each other file must
+//! then get the same kind of response to `HEAD`, because an application may guard single files.
 
 use std::io;
 use std::net::SocketAddr;
@@ -11,8 +12,8 @@ use bytes::Bytes;
 use common::assets::AssetKind;
 use http_body_util::{BodyExt as _, Empty, Limited};
 use hyper::client::conn::http1;
-use hyper::header::{self, HeaderName};
-use hyper::{Response, StatusCode};
+use hyper::header::{self, HeaderName, HeaderValue};
+use hyper::{Method, Response, StatusCode};
 use hyper_util::rt::TokioIo;
 use node::instance_request;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
@@ -89,6 +90,14 @@ fn split_last(directory: &str) -> Option<(&str, &str)> {
     Some((path.strip_suffix(name)?, name))
 }
 
+/// Whether a later attempt could find more files.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Certainty {
+    Sure,
+    /// The instance has failed a request, or has limited their rate.
+    Unsure,
+}
+
 /// Sends the requests to one instance.
 #[derive(Debug)]
 pub(super) struct Prober {
@@ -97,6 +106,7 @@ pub(super) struct Prober {
     /// The mounts that are declared, that the first page shows, or that have worked.
     mounts: Vec<Mount>,
     misses: usize,
+    certainty: Certainty,
 }
 
 impl Prober {
@@ -104,13 +114,13 @@ impl Prober {
         let with_slash = |path: &str| format!("{}/", path.trim_end_matches('/'));
         let mounts =
             declared.iter().map(|(url, directory)| Mount { directory: with_slash(directory), url: with_slash(url) });
-        Self { address, hostname, mounts: mounts.collect(), misses: 0 }
+        Self { address, hostname, mounts: mounts.collect(), misses: 0, certainty: Certainty::Sure }
     }
 
     /// The groups that the instance serves. Fails if it does not respond.
-    pub(super) async fn public_groups(mut self, groups: Vec<FileGroup>) -> io::Result<Vec<PublicGroup>> {
+    pub(super) async fn public_groups(mut self, groups: Vec<FileGroup>) -> io::Result<(Vec<PublicGroup>, Certainty)> {
         if self.mounts.is_empty() && groups.iter().any(|group| group.kind == AssetKind::Code) {
-            self.learn_from_first_page(&groups).await?;
+            self.learn_from_first_page(&groups).await;
         }
 
         // Guesses come last, because a directory that is not served would use them up.
@@ -118,15 +128,35 @@ impl Prober {
             groups.into_iter().partition(|group| !self.known_urls(group).is_empty());
         let mut public = Vec::new();
         for group in known.into_iter().chain(unknown) {
-            public.extend(self.locate(group).await?);
+            if let Some(located) = self.locate(group).await? {
+                public.push(self.without_guarded_files(located).await?);
+            }
+        }
+        Ok((public, self.certainty))
+    }
+
+    async fn without_guarded_files(&mut self, mut public: PublicGroup) -> io::Result<PublicGroup> {
+        let content_type = public.headers.iter().find(|(name, _)| name == header::CONTENT_TYPE.as_str());
+        let content_type = content_type.map(|(_, value)| value.as_bytes());
+
+        for file in public.group.files.split_off(1) {
+            let response = self.send(Method::HEAD, &format!("{}{}", public.url, file.name), 0).await?;
+            let is_alike = |head: Response<Bytes>| {
+                head.headers().get(header::CONTENT_TYPE).map(HeaderValue::as_bytes) == content_type
+            };
+            if response.is_some_and(is_alike) {
+                public.group.files.push(file);
+            }
         }
         Ok(public)
     }
 
-    async fn learn_from_first_page(&mut self, groups: &[FileGroup]) -> io::Result<()> {
-        let Some(page) = self.get("/", PAGE_MAX_BYTES).await? else {
-            return Ok(());
-        };
+    async fn learn_from_first_page(&mut self, groups: &[FileGroup]) {
+        // The page only saves guesses, so its failure says nothing about the files.
+        let certainty = self.certainty;
+        let page = self.send(Method::GET, "/", PAGE_MAX_BYTES).await;
+        self.certainty = certainty;
+        let Ok(Some(page)) = page else { return };
 
         for link in LINKED_FILE.captures_iter(&String::from_utf8_lossy(page.body())) {
             let Some((url, name)) = link[1].rsplit_once('/') else { continue };
@@ -134,7 +164,6 @@ impl Prober {
                 self.add_mount(Mount::widest(&group.directory, &format!("{url}/")));
             }
         }
-        Ok(())
     }
 
     fn add_mount(&mut self, mount: Mount) {
@@ -157,9 +186,8 @@ impl Prober {
         let path = sample.path.clone();
         let content = if urls.is_empty() { Vec::new() } else { host::blocking(move || std::fs::read(path)).await? };
         for url in urls {
-            let target = utf8_percent_encode(&format!("{url}{}", sample.name), ESCAPED).to_string();
-            let Some(response) = self.get(&target, sample.size).await?.filter(|response| *response.body() == content)
-            else {
+            let response = self.send(Method::GET, &format!("{url}{}", sample.name), sample.size).await?;
+            let Some(response) = response.filter(|response| *response.body() == content) else {
                 self.misses += 1;
                 continue;
             };
@@ -173,9 +201,9 @@ impl Prober {
     }
 
     /// The response for a path, if it succeeds and has at most this many bytes.
-    async fn get(&self, path: &str, max_bytes: u64) -> io::Result<Option<Response<Bytes>>> {
-        let request =
-            instance_request::builder(&self.hostname, "paasmaker-assets").uri(path).body(Empty::<Bytes>::new());
+    async fn send(&mut self, method: Method, path: &str, max_bytes: u64) -> io::Result<Option<Response<Bytes>>> {
+        let request = instance_request::builder(&self.hostname, "paasmaker-assets").method(method);
+        let request = request.uri(utf8_percent_encode(path, ESCAPED).to_string()).body(Empty::<Bytes>::new());
         let request = request.map_err(io::Error::other)?;
         let exchange = async {
             let stream = TokioIo::new(TcpStream::connect(self.address).await?);
@@ -183,6 +211,9 @@ impl Prober {
             let _connection = tokio_util::task::AbortOnDropHandle::new(tokio::spawn(connection));
 
             let (head, body) = sender.send_request(request).await.map_err(io::Error::other)?.into_parts();
+            if head.status.is_server_error() || head.status == StatusCode::TOO_MANY_REQUESTS {
+                self.certainty = Certainty::Unsure;
+            }
             if head.status != StatusCode::OK {
                 return Ok(None);
             }

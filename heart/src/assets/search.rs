@@ -11,8 +11,8 @@ use walkdir::{DirEntry, WalkDir};
 
 use crate::machine::directories::WorkDirectory;
 
-/// The most files of one release. Each router keeps a number for each.
-const FILES_MAX: usize = 50_000;
+/// The most files of one release. Its instance gets a request for each.
+const FILES_MAX: usize = 10_000;
 
 /// The names of directories with packages or with the code of servers, which would only cost time and failing requests.
 const SKIPPED_NAMES: [&str; 9] =
@@ -33,7 +33,7 @@ const SKIPPED_PATHS: [&str; 12] = [
     "usr/share/man",
 ];
 
-/// The hashed files with the same extension in one directory. A server treats them all alike.
+/// The hashed files with the same extension in one directory. They get the same headers.
 #[derive(Debug)]
 pub(super) struct FileGroup {
     /// The directory within the release, with a final slash unless it is the top.

@@ -97,6 +97,7 @@ impl AssetStore {
         }
 
         fs::write(partial.join(INDEX_FILE), serde_json::to_vec(&index)?)?;
+        remove_if_present(&self.0)?;
         fs::rename(partial, &self.0)
     }
 

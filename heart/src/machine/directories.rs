@@ -14,7 +14,8 @@
 //! <data>/builds/<job>/{code,run,log,tmp}; release commands have `tree` and `layer` like an instance
 //! <data>/cache/<application>, <data>/layers/<application>/<digest>
 //! <data>/logs/<application>/<instance>, <data>/sessions/<application>/<digest of the type's name>
-//! <data>/assets/<application>/<digest of the package and the type's name>, <data>/locales/<time of the compiler>/<locale>
+//! <data>/assets/<application>/<digest of the package and the type's name>
+//! <data>/locales/<time of the compiler>/<locale>
 //! ```
 //! Names consist only of numbers and digests, so nothing that a user wrote becomes a path. Incomplete files have names
 //! that end in `.partial`.

@@ -7,7 +7,6 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use common::assignment::{AssignedBuild, AssignedInstance, ServiceCredentials, Subject};
-use common::credentials::{SERVICES_VARIABLE, services_json};
 use common::id::InstanceTypeName;
 use serde_json::Value;
 
@@ -166,7 +165,10 @@ fn add_platform_vars(
     node_tags: &BTreeMap<String, Value>,
 ) {
     environment.insert(METADATA_VARIABLE.to_owned(), subject.metadata(node_tags).to_string());
-    environment.insert(SERVICES_VARIABLE.to_owned(), services_json(services));
+
+    let services: serde_json::Map<String, Value> =
+        services.iter().map(|(name, credentials)| (name.clone(), credentials.reveal().clone())).collect();
+    environment.insert("PM_SERVICES".to_owned(), Value::Object(services).to_string());
 
     if !subject.urls.is_empty() {
         let urls = subject.urls.iter().map(|(name, url)| (name.to_string(), Value::from(url.clone())));

@@ -154,7 +154,7 @@ commands! {
     releases::change { ChangeSettings }
     releases::deploy { Deploy }
     releases::restart { Restart }
-    releases::reveal { RevealVariable }
+    releases::reveal { RevealVariable, RevealCredentials }
     releases::versions { StartVersion, StopVersion, PromoteVersion, DeregisterVersion, Rollback, RollbackTo }
     releases::weights { WeighVersion, #[serde(rename = "FailTrial")] FailCanary }
     repositories::connection {

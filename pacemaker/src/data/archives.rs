@@ -242,7 +242,7 @@ impl Archiver {
         }
     }
 
-    /// False while the server's machine is overloaded. The copies for standbys come first, and wait for it to calm down.
+    /// False while the server's machine is overloaded. The copies for standbys wait too, and come first.
     fn can_bear_base(&self, (application, service): &ServiceKey, due_since: Instant) -> bool {
         let node = self.runner.context.read(|state| moves::node_of_data(state, *application, service));
         let is_overloaded = node.is_some_and(|(node, _)| self.runner.leader.conditions().has_overloaded(&[node]));

@@ -7,6 +7,7 @@ use common::api::definitions::Defined;
 use common::api::documents::{APPLY, ApplyRequest, Document, EXPORT};
 use common::api::{ApplicationFilter, NoQuery};
 use common::id::ApplicationName;
+use common::protocol::Feature;
 use common::rights::UserRole;
 use pacemaker_core::State;
 use pacemaker_core::command::{Define, Rejection};
@@ -107,6 +108,10 @@ fn derive(
     let preview_variables = values_to_store(api, state, &document.preview_variables, &wanted.previews.variables);
     let define = document::applied(wanted, document, unmentioned)
         .and_then(|mut wanted| {
+            // Upgrade from format 7: its pacemakers know no primary domains.
+            if !state.supports(Feature::PrimaryDomains) {
+                wanted.domains.values_mut().for_each(|domain| domain.primary = None);
+            }
             wanted.variables.extend(variables);
             wanted.previews.variables.extend(preview_variables);
             compile::define(state, workspace, name, wanted, Operation::Edit)

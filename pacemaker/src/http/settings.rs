@@ -5,13 +5,12 @@ use std::sync::Arc;
 
 use common::api::NoQuery;
 use common::api::settings::{
-    CHANGE, ChangeSettings, LIST, LIST_MANIFEST, REVEAL, RevealRequest, RevealedVariable, SettingFilter, SettingView,
-    SettingsChanged,
+    CHANGE, ChangeSettings, Credentials, LIST, LIST_MANIFEST, REVEAL, REVEAL_CREDENTIALS, RevealRequest,
+    RevealedVariable, SettingFilter, SettingView, SettingsChanged,
 };
 use common::application::image::interpolation::names;
 use common::assignment::service_credentials;
 use common::credentials::references::{self, is_secret_variable};
-use common::credentials::{SERVICES_VARIABLE, services_json};
 use common::id::{ApplicationId, ApplicationName, InstanceTypeName, ServiceName, WorkspaceStub};
 use common::manifest::image_templates;
 use common::protocol::Feature;
@@ -19,7 +18,7 @@ use common::secret::Secret;
 use common::settings::{Settings, VariableName};
 use common::suggestions::records_generation;
 use pacemaker_core::State;
-use pacemaker_core::command::{self, Command, Outcome, RevealVariable, SettingChanges};
+use pacemaker_core::command::{self, Command, Outcome, RevealCredentials, RevealVariable, SettingChanges};
 use pacemaker_core::lookups::previews::{self, preview_source};
 use pacemaker_core::lookups::scopes::deployment_scope;
 use pacemaker_core::records::applications::Application;
@@ -54,6 +53,7 @@ pub(crate) fn endpoints() -> Vec<Route> {
         typed_route(&LIST_MANIFEST, list_manifest),
         typed_route(&CHANGE, change),
         typed_route(&REVEAL, reveal),
+        typed_route(&REVEAL_CREDENTIALS, reveal_credentials),
     ]
 }
 
@@ -119,9 +119,32 @@ async fn reveal(api: Arc<Api>, call: Call<ApplicationId, NoQuery, RevealRequest>
         .open_all(&mut env, &secrets)
         .and_then(|()| sealer.open_services(&mut services, &mut env, &mut secrets))
         .map_err(|error| Failure::internal("opening a secret", &error))?;
-    env.insert(SERVICES_VARIABLE.to_owned(), services_json(&services));
     let value = Secret::new(env.remove(name.as_str()).unwrap_or_default());
     Ok(RevealedVariable { name, instance_type, value })
+}
+
+/// Answers only after the audit log has the entry.
+async fn reveal_credentials(api: Arc<Api>, call: Call<(ApplicationId, ServiceName)>) -> ApiResult<Credentials> {
+    let (application, service) = call.path;
+    api.catch_up().await;
+    let mut services = api.read(|state| {
+        let application = state.find_application(application)?;
+        let mut variables = reveal::sealed_variables(application, None);
+        variables.add_addresses(state, application, &addresses(state, api.routers));
+        ApiResult::Ok(variables.services)
+    })?;
+    services.retain(|name, _| name == service.as_str());
+    if services.is_empty() {
+        let text = format!("No release has credentials of `{service}` yet: deploy the application.");
+        return Err(Failure::not_found("service_not_found", text));
+    }
+
+    let command = Command::RevealCredentials(RevealCredentials { application, service });
+    api.propose(call.key.without_key().attach_to(command)).await?;
+
+    let opened = api.context.sealer.open_services(&mut services, &mut BTreeMap::new(), &mut BTreeSet::new());
+    opened.map_err(|error| Failure::internal("opening a secret", &error))?;
+    Ok(services.values().filter_map(|hidden| hidden.reveal().as_object().cloned()).flatten().collect())
 }
 
 /// The reason why a variable has no value. A service's variables are listed before a release gives them one.

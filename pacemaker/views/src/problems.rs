@@ -1,8 +1,8 @@
 //! The current problems of applications, for `pm status`, `pm why` and the console.
 //!
 //! No problem is stored. Each follows from the state and from what a pacemaker has just observed, so it leaves the list
-//! when it is over. `instances`, `nodes`, `data`, `locks`, `releases`, `crons`, `mail` and `keys` each find those of one
-//! subject. `onsets` remembers when a problem was first noticed, if the state does not say when it began.
+//! when it is over. `instances`, `nodes`, `data`, `locks`, `releases`, `crons`, `mail` and `keys` each find those of
+//! one subject. `onsets` remembers when a problem was first noticed, if the state does not say when it began.
 
 pub mod crons;
 mod data;

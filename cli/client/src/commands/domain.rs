@@ -1,6 +1,6 @@
 //! `pm domain`: the hostnames of an application.
 
-mod url;
+pub(super) mod url;
 
 use clap::Subcommand;
 use common::api::domains::{ADD, AddDomain, CHECK, DomainChecked, DomainSource, DomainView, LIST, REMOVE};

@@ -4,8 +4,10 @@
 
 use clap::Args;
 use common::api::definitions::{PUBLISH, PublishRequest};
+use common::api::domains;
 use common::id::{ApplicationName, WorkspaceStub};
 
+use super::domain::url;
 use super::job::finish;
 use super::promote;
 use crate::connection::Connection;
@@ -65,12 +67,15 @@ async fn publish_with_data(arguments: &PublishArguments, global: &GlobalArgument
     }
 
     follow(destination, started.job, &action).await?;
-    origin.print(&destination.application(name).await?, |target| {
+    let published = destination.application(name).await?;
+    let domains = destination.get(&domains::LIST, published.id, &action).await?;
+    origin.print(&published, |target| {
+        let lines = target.urls.iter().cloned().chain(url::advice(target, &domains));
         let application = application_argument(&source);
         format!(
             "Published `{name}` in workspace `{to}`. The original keeps its own data, until \
              `pm app delete {application}`. Its workers and crons are stopped, until `pm start {application}`.\n{}",
-            target.urls.join("\n")
+            Vec::from_iter(lines).join("\n")
         )
     })
 }

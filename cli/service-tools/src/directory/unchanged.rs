@@ -1,7 +1,7 @@
 //! Leaves the files that the live directory has too out of the copy of a former primary.
 //!
 //! ```text
-//! fingerprint, on the new primary ─► compare, on the former primary ─► a list in each directory ─► send leaves them out
+//! fingerprint, on the new primary ─► compare, on the former primary ─► a list in each directory ─► send skips them
 //! ```
 //! The list travels with the copy. Before such a copy becomes live, it gets these files from the live directory. Hard
 //! links would be simpler, but a later write to a live file would then change the copy too.

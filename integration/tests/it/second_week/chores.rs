@@ -93,7 +93,7 @@ async fn imported_crontab_runs_with_the_locale_of_its_application() -> Result<()
 
     let imported = run(&dev, &format!("pm cron import shop {file}; pm cron import shop {file}")).await?;
 
-    assert_has(&imported, &["date -d 2027-03-01 +%B", "has all of these jobs already"]);
+    assert_has(&imported, &["date -d 2027-03-01 +%%B", "has all of these jobs already"]);
     assert_has(&run(&dev, "pm cron run shop date").await?, &["März"]);
     dev.mark_passed();
     Ok(())

@@ -68,7 +68,8 @@ const DJANGO: [(&str, &str); 7] = [
         "import os\nfrom pathlib import Path\nBASE_DIR = Path(__file__).resolve().parent.parent\n\
          SECRET_KEY = os.environ['SECRET_KEY']\nROOT_URLCONF = 'shop.urls'\n\
          INSTALLED_APPS = ['django.contrib.staticfiles']\nMIDDLEWARE = ['django.middleware.csrf.CsrfViewMiddleware']\n\
-         TEMPLATES = [{'BACKEND': 'django.template.backends.django.DjangoTemplates', 'DIRS': [BASE_DIR / 'templates']}]\n\
+         TEMPLATES = [{'BACKEND': 'django.template.backends.django.DjangoTemplates', 'DIRS': ['templates']}]\n\
+         DATABASES = {'default': {'ENGINE': 'django.db.backends.sqlite3', 'NAME': BASE_DIR / 'db.sqlite3'}}\n\
          STATIC_URL = '/files/'\nSTATICFILES_DIRS = [BASE_DIR / 'static']\nSTATIC_ROOT = BASE_DIR / 'collected'\n\
          STORAGES = {'staticfiles': {'BACKEND': 'django.contrib.staticfiles.storage.ManifestStaticFilesStorage'}}\n",
     ),
@@ -80,7 +81,7 @@ const DJANGO: [(&str, &str); 7] = [
     (
         "templates/page.html",
         r#"{% load static %}<!doctype html><p id="output">{% if name %}Thanks, {{ name }}{% endif %}</p>
-        <button onclick="import('{% static "js/chart.js" %}').then(chart => output.textContent = chart.text)">More</button>
+        <button onclick="import('{% static "js/chart.js" %}').then(js => output.textContent = js.text)">More</button>
         <form method="post">{% csrf_token %}<label>Name <input name="name"></label><button>Order</button></form>"#,
     ),
 ];
@@ -118,11 +119,22 @@ async fn tabs_of_django_survive() -> Result<()> {
 mod gate {
     use super::*;
 
-    /// Deploys a server that publishes only `dist`. Its build makes files with this hash.
+    const SERVER: &str = "
+import http.server, os
+class Files(http.server.SimpleHTTPRequestHandler):
+    def send_head(self):
+        return self.send_error(404) if 'staff' in self.path else super().send_head()
+os.chdir('dist')
+http.server.ThreadingHTTPServer(('', int(os.environ['PORT'])), Files).serve_forever()
+";
+
+    /// Deploys a server that publishes only `dist`, and hides one file there. Its build makes files with this hash.
     async fn deploy_hash(dev: &DevProcess, hash: &str) -> Result<()> {
-        let mut application = TestApp::command("shop", "python3 -m http.server -d dist %(port)d")?;
+        let mut application = TestApp::command("shop", "python3 server.py")?;
+        application.file("server.py", SERVER)?;
         let files = format!("dist/assets/app-{hash}.js dist/assets/app-{hash}.js.map private/assets/admin-{hash}.js");
-        application.prepare(&["mkdir -p {dist,private}/assets", &format!("echo {hash} | tee {files}")])?;
+        let guarded = format!("echo a larger file >dist/assets/staff-{hash}.js");
+        application.prepare(&["mkdir -p {dist,private}/assets", &format!("echo {hash} | tee {files}"), &guarded])?;
         deploy(dev, &application).await?;
 
         // Files are collected in the background, and the next release must not come before that has ended.
@@ -148,13 +160,13 @@ mod gate {
 
         let oldest = dev.get(&host, "/assets/app-1111aaaa.js?v=1").await?;
         assert_eq!((oldest.text().trim(), oldest.header("content-type")), ("1111aaaa", Some("text/javascript")));
-        for name in ["app-1111aaaa.js.map", "admin-1111aaaa.js", "app-9999aaaa.js"] {
+        for name in ["app-1111aaaa.js.map", "admin-1111aaaa.js", "staff-1111aaaa.js", "app-9999aaaa.js"] {
             assert_eq!(status(name).await?, 404, "{name}");
         }
 
         run(&dev, "pm route access allow shop 192.0.2.1").await?;
         becomes("app-1111aaaa.js", 403).await?;
-        run(&dev, "pm route access allow shop 127.0.0.1; pm release purge shop").await?;
+        run(&dev, "pm route access allow shop 127.0.0.1 --yes; pm release purge shop").await?;
         becomes("app-2222aaaa.js", 404).await?;
 
         deploy_hash(&dev, "4444aaaa").await?;

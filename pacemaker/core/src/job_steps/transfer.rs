@@ -197,12 +197,6 @@ fn move_domains(change: &mut Transition<'_>, from: ApplicationId, to: Applicatio
         for name in &primary {
             make_primary(target, name);
         }
-
-        // The target is stopped for its data, so its processes start with the new URL.
-        let primary_domains = target.primary_domains();
-        if let Some(version) = target.current.and_then(|current| target.versions.get_mut(&current)) {
-            version.primary_domains = primary_domains;
-        }
     }
 }
 

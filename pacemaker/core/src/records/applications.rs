@@ -360,6 +360,9 @@ pub struct Version {
     /// The primary domain of each type when the version was last started.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub primary_domains: BTreeMap<InstanceTypeName, HostPattern>,
+    /// The primary domains when its package was built.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub built_domains: BTreeSet<HostPattern>,
     /// The checked manifest.
     pub spec: Box<VersionSpec>,
     /// The text of the manifest.

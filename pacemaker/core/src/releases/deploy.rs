@@ -230,6 +230,7 @@ impl Deploy {
             repeats: None,
             former_hostname: None,
             primary_domains: application.primary_domains(),
+            built_domains: application.rules.primary_domains.clone(),
             spec: policy::with_workspace(change.state, &application, &self.spec),
             manifest: self.manifest.clone(),
             part_times: part_times(change.state, &application, &source, change.now()),

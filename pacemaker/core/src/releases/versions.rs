@@ -230,7 +230,8 @@ pub(super) fn make_current(
     // A rollback restores code that ran before, so it runs no release commands.
     let steps =
         if kind == JobKind::Rollback { switching_steps() } else { with_release_commands(version, &switching_steps()) };
-    if let Some(release) = secrets::with_current_secrets(change.state, application, &scaled) {
+    let with_present_url = || if kind == JobKind::Rollback { with_present_url(application, &scaled) } else { None };
+    if let Some(release) = secrets::with_current_secrets(change.state, application, &scaled).or_else(with_present_url) {
         let steps = with_services(&release, change.state.protocol, &steps);
         return restart::redeploy(change, target.application, &release, kind, &steps);
     }
@@ -250,6 +251,16 @@ pub(super) fn make_current(
         }
     }
     Ok(if is_update { begin_safe_update(change, target, steps) } else { begin_job(change, kind, target, &steps) })
+}
+
+/// A repetition of a release whose instances still run with an earlier URL.
+fn with_present_url(application: &Application, earlier: &Version) -> Option<Version> {
+    let has_old_url = earlier.goal == VersionGoal::Running && earlier.primary_domains != application.primary_domains();
+    has_old_url.then(|| Version {
+        change: Some(format!("went back to release {}, but kept the current URL", earlier.number)),
+        auto_rollback_reason: None,
+        ..earlier.clone()
+    })
 }
 
 /// True if a promotion is a safe update. For a release that already serves visitors, it is too late.

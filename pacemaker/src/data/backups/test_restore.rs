@@ -142,7 +142,7 @@ impl BackupRunner {
         Some(TestRestore { backup: due.backup.number, depth: due.depth, at: replica.now(), took, contents, failure })
     }
 
-    /// False during an outage of the bucket. That says nothing about a backup, and is reported by those that write to it.
+    /// False during an outage of the bucket. That says nothing about a backup, and other work reports it.
     async fn does_bucket_respond(&self) -> bool {
         let Some(number) = self.context.read(|state| state.buckets().current) else {
             return true;

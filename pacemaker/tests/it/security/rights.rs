@@ -258,6 +258,7 @@ pub(super) const PERMISSIONS: &[(&str, &str, Permission)] = &[
     ("get", settings::LIST.path, User(Developer)),
     ("get", settings::LIST_MANIFEST.path, User(Developer)),
     ("post", settings::REVEAL.path, User(Developer)),
+    ("post", settings::REVEAL_CREDENTIALS.path, User(Developer)),
     ("post", settings::CHANGE.path, Anywhere(Developer)),
     ("get", jobs::LIST.path, Anywhere(Viewer)),
     ("get", jobs::VIEW.path, User(Viewer)),

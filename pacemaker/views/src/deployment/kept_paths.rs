@@ -89,7 +89,9 @@ pub(super) fn keep_paths(draft: &mut Draft<'_>, suggested: &[KeptPath]) -> Resul
 /// Lets releases overlap if they keep only uploads. A directory's name alone is trusted only in a new application.
 fn allow_overlap(draft: &mut Draft<'_>, trusts_names: bool) {
     let overlapping = draft.application.current_or_newest().filter(|version| version.spec.overlaps_on_uploads());
-    let mut uploads = overlapping.map(|version| version.spec.keep.clone()).unwrap_or_default();
+    // A new plan may have found a database in a directory that had only uploads.
+    let has_plan = draft.request.options.observation.as_ref().is_some_and(|observation| observation.is_concluded);
+    let mut uploads = overlapping.filter(|_| !has_plan).map(|version| version.spec.keep.clone()).unwrap_or_default();
     if draft.state.supports(Feature::DeclaredUploads) {
         uploads.extend_from_slice(&draft.request.options.uploads);
     }

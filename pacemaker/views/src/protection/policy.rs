@@ -82,7 +82,7 @@ const POLICIES: &[(Policy, &[(&str, &str)])] = &[
         runs [SESSION]
         services [BACK_UP MOVE REVOKE_READ_ONLY]
         sessions [LOG_OUT OPEN_CONSOLE]
-        settings [REVEAL]
+        settings [REVEAL REVEAL_CREDENTIALS]
         ssh_keys [ADD REMOVE]
         standby [SET END_SESSION]
         tokens [CREATE REVOKE]

@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use common::assignment::ServiceCredentials;
-use common::credentials::SERVICES_VARIABLE;
 use common::id::InstanceTypeName;
 use common::settings::VariableName;
 use pacemaker_core::State;
@@ -72,10 +71,11 @@ pub fn variables_with(
     owners
         .into_iter()
         .map(|owner| sealed_variables(application, owner))
-        .find(|variables| variables.env.contains_key(name.as_str()) || name.as_str() == SERVICES_VARIABLE)
+        .find(|variables| variables.env.contains_key(name.as_str()))
 }
 
-fn sealed_variables(application: &Application, instance_type: Option<&InstanceTypeName>) -> SealedVariables {
+/// The variables of a type, or of the whole application.
+pub fn sealed_variables(application: &Application, instance_type: Option<&InstanceTypeName>) -> SealedVariables {
     let mut variables = SealedVariables { instance_type: instance_type.cloned(), ..SealedVariables::default() };
     let Some(version) = application.current_or_newest() else {
         variables.secrets = apply_settings(&mut variables.env, settings_of_application(application), instance_type);

@@ -37,8 +37,15 @@ pub(crate) fn with_primary_domains(
     mut domains: BTreeMap<HostPattern, DomainDocument>,
 ) -> BTreeMap<HostPattern, DomainDocument> {
     let mut candidates: BTreeMap<&InstanceTypeName, Vec<(Claim, &HostPattern)>> = BTreeMap::new();
+    let was_primary =
+        |name: &HostPattern| before.domains.get(name).is_some_and(|present| present.primary == Some(true));
     for (name, domain) in &domains {
-        let was_primary = before.domains.get(name).is_some_and(|present| present.primary == Some(true));
+        let is_successor = domains.iter().any(|(other_name, other)| {
+            other.redirect_to.as_ref() == Some(name)
+                && other.instance_type == domain.instance_type
+                && was_primary(other_name)
+        });
+        let was_primary = was_primary(name) || is_successor;
         let claim = match domain.primary {
             Some(true) if !was_primary => Claim::Chosen,
             Some(true) | None if was_primary && can_be_url(name, domain) => Claim::Present,
@@ -106,14 +113,15 @@ pub(crate) fn primary_domain<'a>(
 /// The way to a release that uses a primary domain. None if the current release does.
 pub(crate) fn url_update(application: &Application, name: &str) -> Option<UrlUpdate> {
     let current = application.current_version()?;
-    if current.primary_domains.values().any(|used| used.as_str() == name) {
-        return None;
-    }
-
     let mut env = current.spec.prepare.as_ref().map(|prepare| prepare.env.clone()).unwrap_or_default();
     services::add_variables(current, &mut env, None);
-    let is_built_in = env.iter().any(|(name, value)| refers_to_url(value) && current.spec.build_reads(name));
-    Some(if is_built_in || current.spec.build_names("PM_URLS") { UrlUpdate::Rebuild } else { UrlUpdate::Restart })
+    let is_built_in = current.spec.build_names("PM_URLS")
+        || env.iter().any(|(name, value)| refers_to_url(value) && current.spec.build_reads(name));
+
+    if is_built_in && current.built_domains.iter().all(|used| used.as_str() != name) {
+        return Some(UrlUpdate::Rebuild);
+    }
+    current.primary_domains.values().all(|used| used.as_str() != name).then_some(UrlUpdate::Restart)
 }
 
 /// A row for each type that has domains, but whose variables refer to its generated URL.

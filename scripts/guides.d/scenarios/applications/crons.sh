@@ -10,7 +10,7 @@ show 'pm cron run'
 show 'pm cron list'
 show 'pm cron history'
 
-eval "$(block sh 1)"
+eval "$(block sh 2)"
 pm cron run shop clean
 pm cron add shop both @daily --command "sh -c 'echo first && echo second'"
 prints second pm cron run shop both

@@ -9,8 +9,9 @@ show 'pm domain check'
 show 'pm domain list' --until '^shop.example.com .* ends '
 
 eval "$(block sh 1)"
-show 'curl' --until '301'
 eval "$(block sh 2)"
+show 'curl' --until '301'
+eval "$(block sh 3)"
 eventually prints 'location: .*//shop.example.com/' curl --include https://www.shop.example.com/
 
 on_server one "$tools/moto/bin/python" "$repository/integration/tests/it/certificates/providers.py" 8800 \

@@ -21,5 +21,6 @@ prints 'a photo' pm run shop -- cat uploads/photo.jpg
 
 power_on two
 show 'pm service show' --until 'kept-node'
+show 'pm service losses'
 show 'pm service standby'
 pm cluster what-if lose two

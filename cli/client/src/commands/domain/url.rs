@@ -45,7 +45,7 @@ pub(super) async fn print_and_offer(
 }
 
 /// The step that is left until the application's links lead to one of its domains.
-pub(super) fn advice(view: &ApplicationView, domains: &[DomainView]) -> Option<String> {
+pub(crate) fn advice(view: &ApplicationView, domains: &[DomainView]) -> Option<String> {
     let argument = application_argument(view);
     if let Some((domain, update)) = domains.iter().find_map(|domain| Some((domain, domain.needs?))) {
         let command = update.command(&argument);

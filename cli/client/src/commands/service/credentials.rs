@@ -1,14 +1,13 @@
 //! `pm service show --credentials`: the values for the form of an installer, as the application has them.
 
 use clap::Args;
-use common::api::settings::{REVEAL, RevealRequest};
-use common::credentials::SERVICES_VARIABLE;
-use serde_json::{Map, Value};
+use common::api::settings::{Credentials, REVEAL_CREDENTIALS};
+use serde_json::Value;
 
 use super::orders::ApplicationService;
 use super::{ServiceTarget, find};
 use crate::connection::Connection;
-use crate::error::{CommandError, CommandResult};
+use crate::error::CommandResult;
 
 /// The keys that installers ask for, each with its usual label.
 const LABELS: [(&str, &str); 5] =
@@ -27,21 +26,12 @@ pub(crate) struct ShowArguments {
 pub(super) async fn show(connection: &Connection, target: &ServiceTarget) -> CommandResult {
     let action = format!("show the credentials of a service of `{}`", target.application);
     let ApplicationService { application, service } = find(connection, target, &action).await?;
-    let name = SERVICES_VARIABLE.parse().expect("the name is valid");
-    let revealed =
-        connection.change(&REVEAL, application.id, &RevealRequest { name, instance_type: None }, &action).await?;
-
-    let mut services: Map<String, Value> = serde_json::from_str(revealed.value.reveal())
-        .map_err(|_| CommandError::failed(&action, "could not read the cluster's response"))?;
-    let Some(Value::Object(credentials)) = services.remove(service.name.as_str()) else {
-        let reason = format!("`{}` gets its credentials with the first release that uses it", service.name);
-        return Err(CommandError::failed(action, reason));
-    };
+    let credentials = connection.change(&REVEAL_CREDENTIALS, (application.id, service.name), &(), &action).await?;
     connection.print(&credentials, describe)
 }
 
 /// The usual keys first, and then the others that have a plain value.
-fn describe(credentials: &Map<String, Value>) -> String {
+fn describe(credentials: &Credentials) -> String {
     let others = credentials.keys().filter(|key| LABELS.iter().all(|(usual, _)| usual != key));
     let keys = LABELS.into_iter().chain(others.map(|key| (key.as_str(), key.as_str())));
 

@@ -33,7 +33,7 @@ pub(super) async fn run(connection: &Connection, arguments: &ResetArguments) -> 
 
     let empty_dump = match database_kind(service).map(|kind| kind.plugin) {
         Some(POSTGRES | MYSQL) => "SELECT 1;\n",
-        Some(REDIS) => "*1\r\n$4\r\nPING\r\n",
+        Some(REDIS) => "*2\r\n$6\r\nSELECT\r\n$1\r\n0\r\n",
         _ => return Err(CommandError::usage(action, format!("`{name}` is not a PostgreSQL, MySQL or Redis"))),
     };
     if !arguments.yes {

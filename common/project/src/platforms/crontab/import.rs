@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use common::cron::Schedule;
 use common::launch::quoted;
 use common::pattern::pattern;
+use regex::Captures;
 
 use super::split;
 use crate::draft::cron::{short_name, task_of, unique_name};
@@ -54,7 +55,7 @@ impl Crontab {
             }
 
             match pattern!(r"^(\w+)\s*=\s*(.*)$").captures(line).map(|found| found.extract().1) {
-                Some(["CRON_TZ" | "TZ", zone]) => timezone = Some(zone.trim_matches(['"', '\'']).to_owned()),
+                Some(["CRON_TZ", zone]) => timezone = Some(zone.trim_matches(['"', '\'']).to_owned()),
                 // Output is kept, failures are announced, and commands get the programs of their type.
                 Some(["MAILTO" | "MAILFROM" | "PATH" | "SHELL" | "HOME", _]) => {}
                 Some([name, _]) => crontab.variables.push(name.to_owned()),
@@ -89,12 +90,10 @@ fn job(line: &str, root: Option<&str>) -> Result<CrontabJob, String> {
     }
 
     let needs_shell = pattern!(r"[|&;<>()$`*?~#\\]|^\w+=").is_match(&command);
-    Ok(CrontabJob {
-        runspec,
-        task: short_name(task_of(&command).unwrap_or_default()),
-        command: if needs_shell { format!("sh -c {}", quoted(&command)) } else { command },
-        timezone: None,
-    })
+    let task = short_name(task_of(&command).unwrap_or_default());
+    let command = if needs_shell { format!("sh -c {}", quoted(&command)) } else { command };
+    // In the commands of the cluster, a single percent sign begins a placeholder.
+    Ok(CrontabJob { runspec, task, command: command.replace('%', "%%"), timezone: None })
 }
 
 /// A command without the parts that belong to the old machine.
@@ -108,7 +107,13 @@ fn localized(command: &str, root: Option<&str>) -> String {
         {
             command = found[2].to_owned();
         }
-        command = command.replace(&format!("{root}/"), "./");
+        // Only a word that begins with the directory is a path, and not a URL that contains it.
+        let word = pattern!(r#"(^|[\s='"<>])(/[^\s='"<>]*)"#);
+        let relative = |found: &Captures<'_>| match found[2].strip_prefix(root).filter(|rest| rest.starts_with('/')) {
+            Some(rest) => format!("{}.{rest}", &found[1]),
+            None => found[0].to_owned(),
+        };
+        command = word.replace_all(&command, relative).into_owned();
     }
 
     let discarded_output = pattern!(r"(\s+(?:[12&]?>>?\s*(?:/dev/null|/var/log/\S+|\S+\.log)|2>&1))+$");
@@ -130,9 +135,16 @@ mod tests {
         let crontab = Crontab::read(text, None);
 
         let jobs = Vec::from_iter(crontab.jobs.iter().map(|job| (&*job.task, &*job.command, job.timezone.as_deref())));
-        let dump = ("dump", "sh -c 'python ./dump.py $(date +%F)'", Some("Europe/Berlin"));
+        let dump = ("dump", "sh -c 'python ./dump.py $(date +%%F)'", Some("Europe/Berlin"));
         assert_eq!(jobs, [("report", "php artisan report", None), dump]);
         assert_eq!((crontab.variables, crontab.faults), (vec!["API_KEY".to_owned()], Vec::new()));
+    }
+
+    #[test]
+    fn url_that_contains_the_old_directory_stays() {
+        let crontab = Crontab::read("@hourly cd /app && /app/ping https://shop.test/app/cron", None);
+
+        assert_eq!(crontab.jobs[0].command, "./ping https://shop.test/app/cron");
     }
 
     #[test]

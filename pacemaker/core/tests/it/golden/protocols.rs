@@ -128,7 +128,8 @@ mod gate {
     use super::*;
 
     /// Commands of the open protocol. They get their log when it is closed.
-    const NEW_COMMANDS: [&str; 19] = [
+    const NEW_COMMANDS: [&str; 20] = [
+        "RevealCredentials",
         "PurgeAssets",
         "AcceptLosses",
         "RecordRescueFailure",

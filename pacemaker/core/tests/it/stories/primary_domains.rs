@@ -54,6 +54,7 @@ fn rollback_to_a_release_from_before_the_domain_keeps_the_url() {
     let mut world = World::new(1, 2);
     let application = world.deploy_ok(&hello(1)).application;
     add(&mut world, application, "shop.test", None);
+    world.keeps_warm = true;
     world.deploy_ok(&hello(1));
 
     let url = url_after(&mut world, application, &Command::Rollback(Rollback { application }));
