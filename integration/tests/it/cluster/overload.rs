@@ -71,12 +71,17 @@ impl Servers {
         Ok(servers)
     }
 
+    /// Only a few standbys are copied at once, so each has its own time.
     async fn await_standbys(&self, name: &str) -> Result<()> {
-        eventually(&format!("the standbys of `{name}` are in sync"), || async {
-            let services = self.cluster.application(name).await.ok()?.services;
-            services.into_iter().all(|service| service.standby.is_some_and(|standby| standby.is_in_sync)).then_some(())
-        })
-        .await
+        for count in 1..=DATABASES.len() {
+            eventually(&format!("{count} standbys of `{name}` are in sync"), || async {
+                let services = self.cluster.application(name).await.ok()?.services;
+                let standbys = services.into_iter().filter_map(|service| service.standby);
+                (standbys.filter(|standby| standby.is_in_sync).count() >= count).then_some(())
+            })
+            .await?;
+        }
+        Ok(())
     }
 
     /// Waits until all databases serve at the same time.

@@ -7,7 +7,7 @@ use std::path::Path;
 use anyhow::Result;
 
 /// The reasons why no page calls an endpoint. Each lists its endpoints as a module of `common::api` and a constant.
-const UNUSED: [(&str, &str); 9] = [
+const UNUSED: [(&str, &str); 10] = [
     (
         "A page runs `pm`, which calls it.",
         "applications::DEPLOY backups::TEMPORARY backups::UPLOAD imports::ABANDON imports::BEGIN imports::FINISH \
@@ -16,6 +16,7 @@ const UNUSED: [(&str, &str); 9] = [
     ),
     ("The pages name the release that they roll back to.", "applications::ROLLBACK"),
     ("The Configuration page makes this change through a document.", "definitions::SET keep::CHANGE"),
+    ("The pages reveal the variables of a service, which hold the same.", "settings::REVEAL_CREDENTIALS"),
     (
         "Only nodes call it.",
         "instances::ROUTER_PROBES jobs::APPEND_LOG logs::HEART_SEARCH logs::ROUTER_SEARCH network::REPORT_TUNNEL \
@@ -36,7 +37,7 @@ const UNUSED: [(&str, &str); 9] = [
     ),
     (
         "It belongs to a setup that only `pm` offers, which explains the consequences.",
-        "services::REVOKE_READ_ONLY standby::CHOOSE_TAKEOVER",
+        "applications::PURGE_ASSETS services::REVOKE_READ_ONLY standby::CHOOSE_TAKEOVER",
     ),
     (
         "A mistake can lock everyone out of the console, or out of approvals.",
