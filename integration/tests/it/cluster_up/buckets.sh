@@ -150,7 +150,11 @@ fault_is_reported() {
 cluster_heals() {
     rm buckets/fault
     SECONDS=0
-    eventually status_lacks "$words"
+    eventually status_lacks "\(Could not archive\|backup of the cluster\).*$words"
     echo "healed after $SECONDS s" >>times
+
+    # A scheduled backup that fell into the fault is only repeated after an hour.
+    pm service backup shop db
+    eventually status_lacks "$words"
     pm cluster backup --check lines
 }

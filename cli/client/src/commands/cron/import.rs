@@ -59,9 +59,9 @@ pub(super) async fn run(connection: &Connection, arguments: &ImportArguments) ->
 
     let argument = application_argument(&view);
     if !crontab.variables.is_empty() {
-        let names = crontab.variables.join(", ");
+        let names = crontab.variables.join(" ");
         connection.inform(&format!(
-            "notice: the crontab's variables were left out: set {names} with `pm env set {argument}`"
+            "notice: the crontab's variables were left out: `pm env set {argument} {names}` asks for their values"
         ));
     }
     warn_that_commands_lack_files(connection, &view);

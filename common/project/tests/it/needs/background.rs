@@ -59,7 +59,7 @@ fn crontab_that_nothing_installs_is_named() {
 
     check(
         &[page, ("cronjobs", "0 1 * * * php /var/www/bill.php\n")],
-        &["cronjobs is a crontab", "`pm cron add My-shop`"],
+        &["cronjobs is a crontab", "`pm cron import My-shop cronjobs`"],
     );
     check(&[page, ("cronjobs", "# 0 1 * * * php /var/www/bill.php\n")], &["!is a crontab"]);
 }

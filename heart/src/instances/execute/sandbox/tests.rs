@@ -4,6 +4,7 @@ use common::assignment::{AssignedBuild, AssignedInstance, AssignedRun};
 use common::id::{InstanceId, InstanceTypeName, PluginName, ServiceName};
 use common::peers::AssignedNetwork;
 use common::shared_directory::SharedDirectory;
+use tempfile::TempDir;
 
 use super::*;
 use crate::instances::sandbox_planner::SandboxPlanner;
@@ -52,8 +53,8 @@ fn job_with_services() -> AssignedBuild {
     AssignedBuild { directories: vec!["uploads".to_owned()], shared_directories: vec![shared_directory()], ..build() }
 }
 
-fn work_directory() -> WorkDirectory {
-    WorkDirectory::at("/absent/work".into())
+fn work_directory(root: &TempDir) -> WorkDirectory {
+    WorkDirectory::at(root.path().join("work"))
 }
 
 fn sandbox_of(process: &AssignedProcess<'_>) -> Sandbox {
@@ -83,11 +84,13 @@ fn summarize(process: &AssignedProcess<'_>) -> SandboxSummary {
 }
 
 fn summarize_instance(kind: ProcessKind, assigned: &AssignedInstance) -> SandboxSummary {
-    summarize(&AssignedProcess::of_instance(kind, assigned, 1, &work_directory()))
+    let root = tempfile::tempdir().unwrap();
+    summarize(&AssignedProcess::of_instance(kind, assigned, 1, &work_directory(&root)))
 }
 
 fn summarize_job(assigned: &AssignedBuild) -> SandboxSummary {
-    summarize(&AssignedProcess::of_build(assigned, &work_directory()))
+    let root = tempfile::tempdir().unwrap();
+    summarize(&AssignedProcess::of_build(assigned, &work_directory(&root)))
 }
 
 /// The sandbox of a one-off command. The tests say how the other kinds differ from it.
@@ -180,9 +183,10 @@ async fn service_client_sees_replaced_files_and_has_no_disk_limit() {
 #[tokio::test]
 async fn only_a_service_client_gets_the_users_of_volumes() {
     testing::require(&[testing::need::ROOT]);
+    let root = tempfile::tempdir().unwrap();
     let assigned = AssignedInstance { directories: vec![VOLUMES.to_owned()], ..instance() };
 
-    let users = |kind| sandbox_of(&AssignedProcess::of_instance(kind, &assigned, 1, &work_directory())).users;
+    let users = |kind| sandbox_of(&AssignedProcess::of_instance(kind, &assigned, 1, &work_directory(&root))).users;
 
     assert!(users(ProcessKind::ServiceClient { is_task: true }).is_some());
     assert_eq!(users(ProcessKind::Task), None);
@@ -193,7 +197,7 @@ async fn process_without_a_sandbox_gets_the_paths_of_the_node() {
     let root = tempfile::tempdir().unwrap();
     let (executor, _events) = samples::executor(root.path());
     let assigned = instance();
-    let directory = work_directory();
+    let directory = work_directory(&root);
     let process = AssignedProcess::of_instance(ProcessKind::Task, &assigned, 1, &directory);
     let mut environment = BTreeMap::from([("PM_SERVICES".to_owned(), r#"["/data/uploads","/data/media"]"#.to_owned())]);
 
@@ -215,7 +219,7 @@ async fn sessions_of_a_php_site_outlast_its_instances_and_belong_to_one_type() {
         let mut assigned = AssignedInstance { id: InstanceId(id), instance_type, ..instance() };
         assigned.runtime.plugin = PluginName::parse(PHP).unwrap();
         assigned.runtime.program = Program::Static { document_root: ".".to_owned() };
-        let directory = work_directory();
+        let directory = work_directory(&root);
         let process = AssignedProcess::of_instance(ProcessKind::Instance, &assigned, 1, &directory);
 
         let mut environment = BTreeMap::new();
