@@ -67,7 +67,7 @@ mod soak {
         let variables = format!("{variables} fault={fault} words='{words}'");
 
         servers.run_steps(SCRIPT, &variables, "shop_has_a_bucket fault_is_reported cluster_heals").await?;
-        println!("{fault}: {}", servers.run("cat times").await?);
+        println!("{fault}: {}", servers.run("cat durations").await?);
         Ok(())
     }
 

@@ -143,15 +143,15 @@ fault_is_reported() {
     pm env set shop GREETING=changed
     eventually both_are_reported
     ((SECONDS < 300))
-    echo "reported after $SECONDS s" >times
-    grep bucket status >>times
+    echo "reported after $SECONDS s" >durations
+    grep bucket status >>durations
 }
 
 cluster_heals() {
     rm buckets/fault
     SECONDS=0
     eventually status_lacks "\(Could not archive\|backup of the cluster\).*$words"
-    echo "healed after $SECONDS s" >>times
+    echo "healed after $SECONDS s" >>durations
 
     # A scheduled backup that fell into the fault is only repeated after an hour.
     pm service backup shop db
