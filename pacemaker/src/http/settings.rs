@@ -31,7 +31,7 @@ use pacemaker_views::deployment::images::define_with_images;
 use pacemaker_views::releases::imports::replaces_protected_value;
 use pacemaker_views::releases::overrides;
 use pacemaker_views::releases::required::ignores_setting;
-use pacemaker_views::releases::reveal::{self, SealedVariables};
+use pacemaker_views::reveal::{self, SealedVariables};
 use pacemaker_views::routes::addresses::addresses;
 
 use super::values::new_value;

@@ -41,6 +41,7 @@ pub mod protection;
 pub mod rehearsals;
 pub mod releases;
 pub mod repositories;
+pub mod reveal;
 pub mod routes;
 pub mod scaling;
 pub mod services;

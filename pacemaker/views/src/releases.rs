@@ -1,10 +1,9 @@
 //! Views and checks of releases: their source and plan (`source`, `plan`), their settings (`imports`, `overrides`,
-//! `required`, `reveal`), and their share of the visitors (`weights`).
+//! `required`), and their share of the visitors (`weights`).
 
 pub mod imports;
 pub mod overrides;
 pub mod plan;
 pub mod required;
-pub mod reveal;
 pub mod source;
 pub mod weights;

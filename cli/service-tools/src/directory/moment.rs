@@ -32,7 +32,7 @@ use self::assembly::Assembly;
 pub(super) use self::assembly::check_room;
 pub(super) use self::backup::{BackupSource, write_pack};
 pub(super) use self::store::StoredCopy;
-pub(super) use self::stream::{Selection, read, send_move, send_round, write};
+pub(super) use self::stream::{LeftOut, Selection, disk_bytes, read, send_move, send_round, write};
 pub(super) use self::tracker::has_attributes;
 use self::tracker::{Index, Tracker};
 use super::part::{FileFailure, Part};

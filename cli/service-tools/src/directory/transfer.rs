@@ -14,9 +14,10 @@ use common::assignment::{REPLACED_FILES, TEMPORARY_COPY, copy_directory, service
 use host::remove_if_present;
 
 use super::kept::{KeptFiles, all_replaced, force_rename, sync};
+use super::moment::LeftOut;
 use super::moment::{self, Selection, StoredCopy};
 use super::part::Part;
-use super::unchanged::LeftOut;
+use super::unchanged::read_left_out;
 use super::{copy_error, replace_error, unpack};
 use crate::error::ToolError;
 use crate::{ClientTask, DataSelector, failed};
@@ -52,7 +53,7 @@ pub(crate) fn run(task: ClientTask, paths: &[PathBuf], selector: &DataSelector) 
             parts.extend(earlier_parts);
 
             let is_rescue = selector.keep.is_some();
-            let left_out = if is_rescue { LeftOut::read(paths).map_err(copy_error)? } else { LeftOut::default() };
+            let left_out = if is_rescue { read_left_out(paths).map_err(copy_error)? } else { LeftOut::default() };
             moment::send_move(Selection { parts, left_out }, &root, input, output).map_err(copy_error)?;
 
             // The agent must start nothing here from now on. It must remember that even after a power cut, because

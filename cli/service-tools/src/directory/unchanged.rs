@@ -6,7 +6,7 @@
 //! The list travels with the copy. Before such a copy becomes live, it gets these files from the live directory. Hard
 //! links would be simpler, but a later write to a live file would then change the copy too.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::ffi::OsString;
 use std::fs::{self, File, Metadata};
 use std::io::{self, BufRead, BufReader, BufWriter, Write as _};
@@ -20,7 +20,7 @@ use xxhash_rust::xxh3::Xxh3;
 
 use super::copy_error;
 use super::kept::{OWNER_PERMISSIONS, sync};
-use super::moment::{check_room, has_attributes, read, write};
+use super::moment::{LeftOut, check_room, disk_bytes, has_attributes, read, write};
 use super::sqlite::is_database;
 use crate::error::ToolError;
 
@@ -153,33 +153,17 @@ fn read_list(directory: &Path) -> io::Result<Vec<Fingerprint>> {
     Ok(list)
 }
 
-/// The files that a copy of some directories leaves out.
-#[derive(Default)]
-pub(super) struct LeftOut {
-    /// Their names in the copy.
-    pub(super) names: HashSet<PathBuf>,
-    /// The disk space that they use.
-    pub(super) bytes: u64,
-}
-
-/// The disk space that a file of this length uses on most file systems.
-pub(super) const fn disk_bytes(length: u64) -> u64 {
-    length.next_multiple_of(4096)
-}
-
-impl LeftOut {
-    /// Reads the lists that [`compare`] has written.
-    pub(super) fn read(directories: &[PathBuf]) -> io::Result<Self> {
-        let mut left_out = Self::default();
-        for directory in directories {
-            let top = Path::new(".").join(directory.file_name().unwrap_or_default());
-            for file in read_list(directory)? {
-                left_out.names.insert(top.join(file.name));
-                left_out.bytes += disk_bytes(file.size);
-            }
+/// Reads the lists that [`compare`] has written.
+pub(super) fn read_left_out(directories: &[PathBuf]) -> io::Result<LeftOut> {
+    let mut left_out = LeftOut::default();
+    for directory in directories {
+        let top = Path::new(".").join(directory.file_name().unwrap_or_default());
+        for file in read_list(directory)? {
+            left_out.names.insert(top.join(file.name));
+            left_out.bytes += disk_bytes(file.size);
         }
-        Ok(left_out)
     }
+    Ok(left_out)
 }
 
 /// Adds the files that a copy has left out. Fails if the live directory no longer has them as they were.
@@ -239,7 +223,7 @@ mod tests {
         write_fingerprints(std::slice::from_ref(&live), &mut fingerprints).unwrap();
         write_lists(std::slice::from_ref(&old), &mut &*fingerprints).unwrap();
 
-        let left_out = LeftOut::read(std::slice::from_ref(&old)).unwrap();
+        let left_out = read_left_out(std::slice::from_ref(&old)).unwrap();
         assert_eq!(left_out.names, [PathBuf::from("./data/photos/large")].into());
         shell(root, "cp -a old/data copy; rm copy/photos/large");
         [old, live, copy]

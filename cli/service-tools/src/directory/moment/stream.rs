@@ -6,11 +6,11 @@
 //! In a move, the receiver prints another line when it has the first passes on its disk. The leader then stops the
 //! application, and ends the sender's input, which starts the last pass.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::ffi::OsString;
 use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader, BufWriter, Read, Write};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
 
 use common::freeze::{FREEZE_LIMIT, SOCKET_VARIABLE};
@@ -20,7 +20,20 @@ use serde::{Deserialize, Serialize};
 use super::tracker::{Index, Tracker};
 use super::{Block, Entry, FROZEN_BUFFER_BYTES, Freeze, freeze_too_short, while_frozen};
 use crate::directory::part::Part;
-use crate::directory::unchanged::{LeftOut, disk_bytes};
+
+/// The files that a copy of some directories leaves out.
+#[derive(Default)]
+pub(in crate::directory) struct LeftOut {
+    /// Their names in the copy.
+    pub(in crate::directory) names: HashSet<PathBuf>,
+    /// The disk space that they use.
+    pub(in crate::directory) bytes: u64,
+}
+
+/// The disk space that a file of this length uses on most file systems.
+pub(in crate::directory) const fn disk_bytes(length: u64) -> u64 {
+    length.next_multiple_of(4096)
+}
 
 /// Identifies a copy.
 #[derive(Clone, Copy, Default, Serialize, Deserialize)]

@@ -144,7 +144,7 @@ mod tests {
     fn url_that_contains_the_old_directory_stays() {
         let crontab = Crontab::read("@hourly cd /app && /app/ping https://shop.test/app/cron", None);
 
-        assert_eq!(crontab.jobs[0].command, "./ping https://shop.test/app/cron");
+        assert_eq!(crontab.jobs.first().unwrap().command, "./ping https://shop.test/app/cron");
     }
 
     #[test]
