@@ -51,11 +51,11 @@ static LINKED_FILE: LazyLock<Regex> = LazyLock::new(|| {
 
 /// A group that the instance serves.
 #[derive(Debug)]
-pub(super) struct PublicGroup {
-    pub(super) group: FileGroup,
+pub(crate) struct PublicGroup {
+    pub(crate) group: FileGroup,
     /// The URL path of its directory, with a final slash.
-    pub(super) url: String,
-    pub(super) headers: Vec<(String, String)>,
+    pub(crate) url: String,
+    pub(crate) headers: Vec<(String, String)>,
 }
 
 /// A directory of the release, and the URL path at which it may be served. Both end with a slash, or are empty.
@@ -92,7 +92,7 @@ fn split_last(directory: &str) -> Option<(&str, &str)> {
 
 /// Whether a later attempt could find more files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Certainty {
+pub(crate) enum Certainty {
     Sure,
     /// The instance has failed a request, or has limited their rate.
     Unsure,
@@ -100,7 +100,7 @@ pub(super) enum Certainty {
 
 /// Sends the requests to one instance.
 #[derive(Debug)]
-pub(super) struct Prober {
+pub(crate) struct Prober {
     address: SocketAddr,
     hostname: String,
     /// The mounts that are declared, that the first page shows, or that have worked.
@@ -110,7 +110,7 @@ pub(super) struct Prober {
 }
 
 impl Prober {
-    pub(super) fn new(address: SocketAddr, hostname: String, declared: &[(String, String)]) -> Self {
+    pub(crate) fn new(address: SocketAddr, hostname: String, declared: &[(String, String)]) -> Self {
         let with_slash = |path: &str| format!("{}/", path.trim_end_matches('/'));
         let mounts =
             declared.iter().map(|(url, directory)| Mount { directory: with_slash(directory), url: with_slash(url) });
@@ -118,7 +118,7 @@ impl Prober {
     }
 
     /// The groups that the instance serves. Fails if it does not respond.
-    pub(super) async fn public_groups(mut self, groups: Vec<FileGroup>) -> io::Result<(Vec<PublicGroup>, Certainty)> {
+    pub(crate) async fn public_groups(mut self, groups: Vec<FileGroup>) -> io::Result<(Vec<PublicGroup>, Certainty)> {
         if self.mounts.is_empty() && groups.iter().any(|group| group.kind == AssetKind::Code) {
             self.learn_from_first_page(&groups).await;
         }

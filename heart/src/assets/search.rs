@@ -35,25 +35,25 @@ const SKIPPED_PATHS: [&str; 12] = [
 
 /// The hashed files with the same extension in one directory. They get the same headers.
 #[derive(Debug)]
-pub(super) struct FileGroup {
+pub(crate) struct FileGroup {
     /// The directory within the release, with a final slash unless it is the top.
-    pub(super) directory: String,
-    pub(super) kind: AssetKind,
+    pub(crate) directory: String,
+    pub(crate) kind: AssetKind,
     /// The smallest file comes first.
-    pub(super) files: Vec<FoundFile>,
+    pub(crate) files: Vec<FoundFile>,
 }
 
 #[derive(Debug)]
-pub(super) struct FoundFile {
-    pub(super) name: String,
-    pub(super) path: PathBuf,
-    pub(super) size: u64,
+pub(crate) struct FoundFile {
+    pub(crate) name: String,
+    pub(crate) path: PathBuf,
+    pub(crate) size: u64,
     /// The file's owner, if the instance could replace the file with a link to any other file.
-    pub(super) required_owner: Option<u32>,
+    pub(crate) required_owner: Option<u32>,
 }
 
 /// The groups of a release, those with code first. Follows no links. Blocks.
-pub(super) fn groups(instance: &WorkDirectory, kept: &[PathBuf]) -> io::Result<Vec<FileGroup>> {
+pub(crate) fn groups(instance: &WorkDirectory, kept: &[PathBuf]) -> io::Result<Vec<FileGroup>> {
     let root = instance.tree_or_code();
     let required_owner = if root == instance.code() { Some(root.metadata()?.uid()) } else { None };
     let is_searched = |entry: &DirEntry| {

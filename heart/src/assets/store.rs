@@ -68,12 +68,12 @@ impl AssetStore {
         Self(directories.assets(application).join(name.as_str()))
     }
 
-    pub(super) fn exists(&self) -> bool {
+    pub(crate) fn exists(&self) -> bool {
         self.0.exists()
     }
 
     /// Links the files, and makes the store appear all at once. Blocks.
-    pub(super) fn create(&self, groups: Vec<PublicGroup>) -> io::Result<()> {
+    pub(crate) fn create(&self, groups: Vec<PublicGroup>) -> io::Result<()> {
         let partial = self.0.with_extension("partial");
         remove_if_present(&partial)?;
         fs::create_dir_all(&partial)?;

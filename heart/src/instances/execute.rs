@@ -4,6 +4,7 @@
 //! be repeated safely: directories are created under temporary names and renamed, and existing ones are used or
 //! replaced. Each kind of task has a limit on how many work at once.
 
+mod asset_collection;
 mod beside;
 mod container;
 mod housekeeping;

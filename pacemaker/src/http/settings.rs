@@ -28,10 +28,10 @@ use pacemaker_core::releases::change::settings_of_application;
 use pacemaker_views::definition::retry::define_retry;
 use pacemaker_views::definition::secrets::value_to_store;
 use pacemaker_views::deployment::images::define_with_images;
+use pacemaker_views::instances::reveal::{self, SealedVariables};
 use pacemaker_views::releases::imports::replaces_protected_value;
 use pacemaker_views::releases::overrides;
 use pacemaker_views::releases::required::ignores_setting;
-use pacemaker_views::reveal::{self, SealedVariables};
 use pacemaker_views::routes::addresses::addresses;
 
 use super::values::new_value;

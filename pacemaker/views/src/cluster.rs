@@ -5,3 +5,4 @@ pub mod handover;
 pub mod links;
 pub mod outdated;
 pub mod overload;
+pub mod problem;

@@ -12,6 +12,7 @@ pub(crate) mod observe;
 pub mod one_off;
 pub(crate) mod placement;
 pub mod problems;
+pub mod reveal;
 pub mod spread;
 pub mod task;
 

@@ -41,7 +41,6 @@ pub mod protection;
 pub mod rehearsals;
 pub mod releases;
 pub mod repositories;
-pub mod reveal;
 pub mod routes;
 pub mod scaling;
 pub mod services;

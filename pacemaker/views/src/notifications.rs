@@ -10,5 +10,6 @@ pub mod channels;
 pub mod endings;
 pub mod figures;
 pub mod held;
+mod losses;
 pub mod reminder;
 pub mod set_aside;

@@ -13,9 +13,9 @@ use common::id::InstanceId;
 use common::instance::{Failure, FailureCode};
 use tokio_util::sync::CancellationToken;
 
+use super::asset_collection::AssetCollection;
 use super::supervise::{Stage, Supervision};
 use super::{Executor, Shared};
-use crate::assets::AssetCollection;
 use crate::crash_point::CrashPoint;
 use crate::failure::{disk_failure, failure, failure_of};
 use crate::instances::local::journal::Written;

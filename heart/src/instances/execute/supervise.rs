@@ -7,7 +7,7 @@ use common::id::InstanceId;
 use common::instance::{Failure, FailureCode};
 
 use super::Executor;
-use crate::assets::AssetCollection;
+use super::asset_collection::AssetCollection;
 use crate::cluster::follow::Assignments;
 use crate::failure::failure;
 use crate::instances::health::page::Server;

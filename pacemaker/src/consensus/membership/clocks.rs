@@ -14,7 +14,7 @@ use common::time::{Span, Timestamp};
 use node::tls::wall_clock;
 use pacemaker_client::Comparison;
 use pacemaker_raft::peer::{PeerResponse, Request};
-use pacemaker_views::notifications::alerts::MachineProblem;
+use pacemaker_views::cluster::problem::MachineProblem;
 use parking_lot::Mutex;
 
 use super::Members;

@@ -6,7 +6,7 @@ use common::api::ClusterStatus;
 use common::api::disks::SLOW_WRITE;
 use common::id::NodeId;
 use common::node::{Node, NodeState};
-use pacemaker_views::notifications::alerts::MachineProblem;
+use pacemaker_views::cluster::problem::MachineProblem;
 
 use super::clocks::describe;
 use super::machines::{MachineCheck, MachineChecks, PINGS};

@@ -17,8 +17,8 @@ use node::tls::{Tls, wall_clock};
 use pacemaker_client::Comparison;
 use pacemaker_core::State;
 use pacemaker_raft::peer::{Group, Member, MemberStatus, PeerResponse, Request};
+use pacemaker_views::cluster::problem::MachineProblem;
 use pacemaker_views::data::risks;
-use pacemaker_views::notifications::alerts::MachineProblem;
 use pacemaker_views::problems::nodes::outage_of;
 
 use super::faults::Findings;

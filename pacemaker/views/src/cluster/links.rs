@@ -13,7 +13,7 @@ use pacemaker_core::lookups::services;
 use pacemaker_core::node_reports::NodeReports;
 use pacemaker_core::records::applications::Application;
 
-use crate::notifications::alerts::MachineProblem;
+use crate::cluster::problem::MachineProblem;
 
 /// The live nodes with instances that use a managed server: those of its application, and of those that borrow it.
 pub fn client_nodes(state: &State, server: &Application) -> BTreeSet<NodeId> {

@@ -10,7 +10,7 @@ use pacemaker_core::State;
 use pacemaker_core::lookups::automatic_takeovers::whole_application;
 use pacemaker_core::node_reports::NodeReports;
 
-use crate::notifications::alerts::MachineProblem;
+use crate::cluster::problem::MachineProblem;
 
 /// An overloaded heart reports late. After this long, its machine is more likely dead.
 const REPORT_AGE_MAX: Span = Span::seconds(60);

@@ -8,13 +8,10 @@ use pacemaker_core::data::archives::recovery::windows;
 use pacemaker_core::data::lost_writes::{awaits_rescue, current_losses, has_number};
 use pacemaker_core::limits::RECOVERY_WINDOW;
 use pacemaker_core::lookups::automatic_takeovers::whole_application;
-use pacemaker_core::notifications::alert::Alert;
 use pacemaker_core::records::applications::Application;
 use pacemaker_core::records::backups::Backup;
 use pacemaker_core::records::backups::archives::{Archive, Chain};
 use pacemaker_core::records::replication::TakeoverLoss;
-
-use crate::notifications::alert::alert;
 
 /// The losses of an application and of its servers, oldest first. A managed server has none of its own.
 pub fn losses_of(state: &State, application: &Application, now: Timestamp) -> Vec<LossView> {
@@ -64,32 +61,6 @@ pub fn problems_of_losses(state: &State, now: Timestamp) -> Vec<String> {
     problems
 }
 
-/// The alerts about the losses of an application, and about old data that cannot be rescued.
-pub(crate) fn loss_alerts(state: &State, application: &Application, now: Timestamp) -> Vec<Alert> {
-    let id = application.id;
-    let unaccepted = unaccepted_losses(state, application, now);
-    let event = |kind: LossKind, cause: &str, summary: &str| {
-        let losses: Vec<LossView> = unaccepted.iter().filter(|loss| loss.kind == kind).cloned().collect();
-        let at = losses.last()?.at;
-        let text = format!("{}\n{}", describe_all(&losses), advice(&state.application_argument(id)));
-        Some(alert(state, id, cause, summary, &text)?.at(at))
-    };
-
-    // Services that are taken over together get one message.
-    let takeover = if is_being_taken_over(state, application) {
-        None
-    } else {
-        event(LossKind::Takeover, TAKEOVER_CAUSE, "a standby took over, and the last writes are missing")
-    };
-    let gap = event(LossKind::ArchiveGap, "archive-gap", "some times can no longer be recovered");
-    let rescue = failed_rescue(state, application)
-        .and_then(|text| alert(state, id, "rescue", "could not keep its data from before a takeover", &text));
-    [takeover, gap, rescue].into_iter().flatten().collect()
-}
-
-/// The part of an alert's cause that stands for the writes that takeovers have lost.
-pub(crate) const TAKEOVER_CAUSE: &str = "lost-writes";
-
 /// True until the copies of all takeovers of an application are in place.
 pub(crate) fn is_being_taken_over(state: &State, application: &Application) -> bool {
     with_servers(state, application)
@@ -103,7 +74,7 @@ pub(crate) fn describe_all(losses: &[LossView]) -> String {
     losses.iter().map(|loss| loss.description.as_str()).collect::<Vec<_>>().join(" ")
 }
 
-fn advice(argument: &str) -> String {
+pub(crate) fn advice(argument: &str) -> String {
     format!("`pm service losses {argument}` shows the details, and with `--accept`, it removes this from the status.")
 }
 
@@ -111,7 +82,7 @@ fn with_servers<'a>(state: &'a State, application: &'a Application) -> impl Iter
     application.servers.values().filter_map(|server| state.applications().get(server)).chain([application])
 }
 
-fn failed_rescue(state: &State, owner: &Application) -> Option<String> {
+pub(crate) fn failed_rescue(state: &State, owner: &Application) -> Option<String> {
     let loss = owner.file_standby.losses.iter().find(|loss| loss.trouble.is_some() && awaits_rescue(owner, loss))?;
     Some(format!(
         "The data that `{}` had before a takeover stays on {}, which cannot get its standby meanwhile: {}. \

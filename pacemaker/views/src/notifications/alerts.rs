@@ -22,12 +22,12 @@ use crate::applications::{self, holes};
 use crate::certificates::view::expiring_certificates;
 use crate::cluster::links::link_problems;
 use crate::cluster::overload::overload_problems;
+use crate::cluster::problem::MachineProblem;
 use crate::crons::views::last_failure_message;
 use crate::data::backups::cluster::problem_of_cluster_backups;
 use crate::data::backups::failing::{describe_failing_backup, failing_backups};
 use crate::data::backups::limit::large_backups;
 use crate::data::backups::proofs::missing_scheduled_proof;
-use crate::data::lost_writes::loss_alerts;
 use crate::data::standbys::files::explain::file_standby_problem;
 use crate::definition::rollbacks::{describe_auto_rollback, held_rollback, rolled_back_release};
 use crate::health::condition;
@@ -35,6 +35,7 @@ use crate::instances::explain::overload_advice;
 use crate::network::address_records::problem_of_address_records;
 use crate::notifications::alert::{self, cause_of};
 use crate::notifications::held::{failed_fetch, failed_template, held_alert};
+use crate::notifications::losses::loss_alerts;
 use crate::releases::weights;
 use crate::repositories::watch::has_failed;
 
@@ -44,27 +45,6 @@ const RESTARTS_THRESHOLD: u32 = 3;
 const LASTING_LIMIT: Span = Span::seconds(3600);
 /// The cause of problems that name no machine.
 const CLUSTER_CAUSE: &str = "cluster";
-
-/// A problem of a machine, or of the group of pacemakers.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct MachineProblem {
-    /// The machine; none for the whole group.
-    pub node: Option<NodeId>,
-    /// The problem and its remedy, in words.
-    pub text: String,
-}
-
-impl MachineProblem {
-    /// A problem of one machine.
-    pub const fn of(node: NodeId, text: String) -> Self {
-        Self { node: Some(node), text }
-    }
-
-    /// A problem of the whole group.
-    pub fn general(text: impl Into<String>) -> Self {
-        Self { node: None, text: text.into() }
-    }
-}
 
 /// The problems of applications and certificates. `now` is the wall clock.
 pub fn alerts(state: &State, now: Timestamp) -> Vec<Alert> {

@@ -8,9 +8,10 @@ use common::node::Role;
 use pacemaker_core::State;
 use pacemaker_core::records::repositories::BRANCH;
 
-use crate::data::lost_writes::{TAKEOVER_CAUSE, is_being_taken_over};
+use crate::data::lost_writes::is_being_taken_over;
 use crate::notifications::alerts::is_deployment;
 use crate::notifications::held::last_fetch;
+use crate::notifications::losses::TAKEOVER_CAUSE;
 use crate::notifications::reminder::OUTDATED_CAUSE;
 use crate::repositories::held::held_commit;
 
