@@ -43,7 +43,7 @@ use crate::services::WalReader;
 const ROUND_INTERVAL: host::Interval = host::Interval::new("archive", Duration::from_secs(60));
 /// The time between two looks at the state while a server cannot be archived.
 const WAIT_INTERVAL: Duration = Duration::from_secs(2);
-/// Rounds that fail before that is reported: servers and buckets may be unavailable for a moment.
+/// Quick rounds that fail before that is reported: servers and buckets may be unavailable for a moment.
 const FAILURES_REPORTED: u32 = 3;
 /// The longest pause after a base backup has failed, which may have read a whole database.
 const BASE_DELAY_MAX: Duration = Duration::from_secs(3_600);
@@ -66,6 +66,8 @@ pub(crate) struct ArchivedService {
     key: ServiceKey,
     /// Rounds that have failed in a row.
     failure_count: u32,
+    /// When the first of these rounds began.
+    failing_since: Option<Instant>,
     base_failure: Option<BaseFailure>,
     /// Since when a base backup has been due.
     base_due_since: Option<Instant>,
@@ -83,6 +85,12 @@ struct BaseFailure {
     retry_at: Instant,
 }
 
+/// True if rounds have failed for long enough to report that. Counting them would not do, because a round can spend
+/// minutes on repeating its requests.
+fn is_lasting(failing_for: Duration) -> bool {
+    failing_for >= ROUND_INTERVAL.get().saturating_mul(FAILURES_REPORTED - 1)
+}
+
 impl Duty for Archiver {
     type Key = ServiceKey;
     type Task = ArchivedService;
@@ -92,6 +100,7 @@ impl Duty for Archiver {
         let task = |key: ServiceKey| ArchivedService {
             key,
             failure_count: 0,
+            failing_since: None,
             base_failure: None,
             base_due_since: None,
             indexed: None,
@@ -152,16 +161,17 @@ impl Archiver {
         let failure = outcome.err().map(|error| error.to_string());
         if let Some(error) = &failure {
             task.failure_count = task.failure_count.saturating_add(1);
+            task.failing_since.get_or_insert(started);
             tracing::info!(%application, %service, error, "could not archive the log of a database: trying again");
         } else {
             task.failure_count = 0;
+            task.failing_since = None;
         }
 
-        let is_certain = failure.is_none() || task.failure_count >= FAILURES_REPORTED;
+        let is_certain = task.failing_since.is_none_or(|since| is_lasting(since.elapsed()));
         let is_news = replica.read(|state| {
             let backups = copies::backups_of(state, application, service);
-            let had_failure = backups.is_some_and(|backups| backups.archive.failure.is_some());
-            had_failure != failure.is_some()
+            backups.and_then(|backups| backups.archive.failure.as_ref()) != failure.as_ref()
                 || backups.is_some_and(|backups| archives::expired_chains(backups, now) > 0)
         });
         if is_certain && is_news {
@@ -187,6 +197,8 @@ impl Archiver {
         let progress = task.progress.clone();
         let stall = OnceLock::new();
         let report = |reason: String| async {
+            // The reason of an earlier round says more than that of a stall.
+            let reason = self.runner.archive(&key).failure.unwrap_or(reason);
             let status = ArchiveEvent::Status(Some(stall.get_or_init(|| reason).clone()));
             self.runner.propose_or_log(archive_command(&key, status)).await;
         };

@@ -134,13 +134,15 @@ status_lacks() { ! status_has "$1"; }
 
 both_are_reported() {
     sql "INSERT INTO notes VALUES ('more')"
-    status_has "Could not archive.*$words" && status_has "backup of the cluster failed.*$words"
+    # A base backup that falls into the fault repeats its requests for longer than a stall takes.
+    status_has "Could not archive.*\($words\|no progress\)" && status_has "backup of the cluster failed.*$words"
 }
 
 fault_is_reported() {
     echo "$fault" >buckets/fault
     SECONDS=0
     pm env set shop GREETING=changed
+    trap 'cat status' EXIT
     eventually both_are_reported
     ((SECONDS < 300))
     echo "reported after $SECONDS s" >durations
@@ -150,7 +152,7 @@ fault_is_reported() {
 cluster_heals() {
     rm buckets/fault
     SECONDS=0
-    eventually status_lacks "\(Could not archive\|backup of the cluster\).*$words"
+    eventually status_lacks "Could not archive\|backup of the cluster.*$words"
     echo "healed after $SECONDS s" >>durations
 
     # A scheduled backup that fell into the fault is only repeated after an hour.
