@@ -2,6 +2,7 @@
 
 import json
 import os
+import socket
 import subprocess
 import time
 import urllib.request
@@ -24,9 +25,8 @@ IDLE_SECONDS = 0.5
 class Cluster:
     program: Path
     directory: Path
-    # The place of the second node. Its cable also gives the server its address.
-    second_machine: Remote
     servers: ExitStack
+    router: str = ROUTER
     agent_pid: int = 0
 
     @property
@@ -53,10 +53,9 @@ class Cluster:
         wait_for(f"the {name} runs", (self.directory / name / "addresses.json").exists)
         return agent.pid
 
-    def add_second_node(self) -> None:
+    def add_second_node(self, machine: Remote) -> None:
         token = self.directory / "token"
         token.write_text(self.run("cluster", "token", "--roles", "heart").stdout.split()[-1])
-        machine = self.second_machine
         options = ["--name", "second", "--roles", "heart", "--builds", "0", "--advertise", f"{machine.address}:4250"]
         self.start_agent("second", machine.enter, "--join-file", str(token), *options)
 
@@ -91,10 +90,28 @@ class Cluster:
 
 
 @contextmanager
-def start_cluster(program: Path, directory: Path) -> Iterator[Cluster]:
+def start_dev(program: Path, directory: Path) -> Iterator[Cluster]:
+    """Starts `pm dev` in the machine's own network, from which builds reach their registries."""
+    os.environ["XDG_CONFIG_HOME"] = str(directory / "config")
+    with socket.create_server(("127.0.0.1", 0)) as api, socket.create_server(("127.0.0.1", 0)) as router:
+        api_port, router_port = (str(server.getsockname()[1]) for server in [api, router])
+
+    with ExitStack() as servers:
+        cluster = Cluster(program, directory, servers, f"http://127.0.0.1:{router_port}")
+        options = ["--data-dir", str(cluster.data), "--api-port", api_port, "--router-port", router_port]
+        command = [str(program), "dev", "--no-browser", *options]
+        cluster.agent_pid = servers.enter_context(running(command, directory / "server.log")).pid
+        has_login = (directory / "config").exists
+        wait_for("the cluster answers", lambda: has_login() and cluster.run("node", "list").returncode == 0)
+        yield cluster
+
+
+@contextmanager
+def start_cluster(program: Path, directory: Path) -> Iterator[tuple[Cluster, Remote]]:
+    """Starts a server. Also yields the place of a second node, whose cable gives the server its address."""
     os.environ["XDG_CONFIG_HOME"] = str(directory / "config")
     with remote(1) as second_machine, ExitStack() as servers:
-        cluster = Cluster(program, directory, second_machine, servers)
+        cluster = Cluster(program, directory, servers)
         options = ["--data-dir", str(cluster.data), "--name", "server", "--advertise", f"{SERVER}:4250"]
         cluster.pm("cluster", "init", *options)
 
@@ -103,4 +120,4 @@ def start_cluster(program: Path, directory: Path) -> Iterator[Cluster]:
         (builder / "current").symlink_to(TOOLS / "buildkit")
         cluster.agent_pid = cluster.start_agent("server", [], "--toolchains", "off")
         wait_for("the cluster answers", lambda: cluster.run("node", "list").returncode == 0)
-        yield cluster
+        yield cluster, second_machine
