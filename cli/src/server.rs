@@ -41,6 +41,7 @@ pub(crate) fn main() -> ExitCode {
         Some(verb) if verb == "fence" => heart::fence::process::main(),
         Some(verb) if verb == "static" => static_site::main(),
         Some(verb) if verb == "sendmail" => heart::sendmail::main(),
+        Some(verb) if verb == "observed" => heart::observe_command(),
         Some(verb) if verb == "server" => heart::runtimes::server::main(),
         Some(verb) if verb == "kept-paths" => service_tools::kept_paths::main(),
         Some(_) | None => client::main(program()),

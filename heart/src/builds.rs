@@ -2,4 +2,5 @@
 
 pub(crate) mod build;
 pub(crate) mod cache;
+pub(crate) mod observed;
 pub(crate) mod queue;

@@ -50,6 +50,7 @@ mod start;
 #[cfg(test)]
 mod tests;
 
+pub use builds::observed::main as observe_command;
 pub use cluster::report::machine_load;
 pub use config::Config;
 pub use crash_point::CrashPoint;

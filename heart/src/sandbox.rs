@@ -57,6 +57,7 @@ pub(crate) use kept::open_below;
 pub(crate) use owner::chown_all;
 pub(crate) use priority::Priority;
 pub use rank::MemoryRank;
+pub(crate) use system_calls::filter_calls;
 pub use users::UserRange;
 pub(crate) use users::{FIRST_OFFSET, owners};
 

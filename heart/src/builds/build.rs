@@ -298,6 +298,9 @@ fn with_run(
                 }
             }
             script.commands.push(check_and_lists(&text));
+            if kind == ProcessKind::Build {
+                script.commands.push(super::cache::LAST_COMMAND.to_owned());
+            }
         }
     }
 

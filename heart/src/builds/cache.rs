@@ -18,20 +18,33 @@ use crate::sandbox::{Mount, chown_all};
 /// Where `prepare` commands see the cache.
 pub(super) const SANDBOX_PATH: &str = "/cache";
 /// The beginning of `prepare` scripts. It defines the commands that use the cache, such as `cached`, and puts the
-/// headers of Node.js into the cache.
-pub(super) const COMMAND: &str =
-    concat!(include_str!("cached.sh"), include_str!("spares.sh"), include_str!("headers.sh"));
+/// downloads of package managers and the headers of Node.js into the cache.
+pub(super) const COMMAND: &str = concat!(
+    include_str!("cached.sh"),
+    include_str!("spares.sh"),
+    include_str!("downloads.sh"),
+    include_str!("headers.sh")
+);
+/// The end of `prepare` scripts, which keeps their exit status. With a trap instead, bash would add a line to the log
+/// when a build is canceled.
+pub(super) const LAST_COMMAND: &str = r#"pm__status=$?; pm__remove_downloads; exit "$pm__status""#;
 /// The directory with the spares. Their listings are valid only for the files themselves, so a copy leaves them out.
 pub(super) const SPARES: &str = "spare";
 /// The directory with a layer of Debian packages and its key. It is valid only for one user, so a copy leaves it out.
 pub(super) const APT_ENTRY: &str = "apt-layer";
+/// The directory with the results of `cached --observed`. They can contain secrets, so a copy leaves them out.
+const OBSERVED: &str = "observed";
 /// The directory in which another cache is copied.
 const PARTIAL_COPY: &str = "copy.partial";
 /// The time for which a `git push` may need its objects. It waits for the build, the release commands and the start.
 const PUSH_MAX_DURATION: Duration = Duration::from_hours(3);
 /// The variables and directories of tools that ignore `XDG_CACHE_HOME`.
-const TOOL_CACHES: [(&str, &str); 3] =
-    [("npm_config_cache", "npm"), ("BUNDLE_USER_CACHE", "bundle"), ("GOMODCACHE", "go-modules")];
+const TOOL_CACHES: [(&str, &str); 4] = [
+    ("npm_config_cache", "npm"),
+    ("BUN_INSTALL_CACHE_DIR", "bun"),
+    ("BUNDLE_USER_CACHE", "bundle"),
+    ("GOMODCACHE", "go-modules"),
+];
 /// Turns off progress bars and update notices, but not the log of what tools do.
 const QUIET_ENV: [(&str, &str); 4] = [
     ("PIP_PROGRESS_BAR", "off"),
@@ -68,7 +81,8 @@ impl Cache {
         // The copy appears when it is complete, so that no entry lacks files.
         let partial = self.0.join(PARTIAL_COPY);
         fs::create_dir_all(&partial)?;
-        for (name, path) in entries(&original.0).filter(|(name, _)| ![SPARES, APT_ENTRY].contains(&name.as_str())) {
+        let not_copied = [SPARES, APT_ENTRY, OBSERVED];
+        for (name, path) in entries(&original.0).filter(|(name, _)| !not_copied.contains(&name.as_str())) {
             if path.symlink_metadata()?.is_dir() {
                 package::copy_tree(&path, &partial.join(name), SystemTime::now(), None)?;
             }
@@ -165,6 +179,7 @@ mod tests {
         let [template, preview] = ["1", "2"].map(|name| Cache(temp_dir.path().join(name)));
         host::write_private(&template.0.join("pip/wheel"), b"main").unwrap();
         host::write_private(&template.0.join("spare/listing"), b"inodes").unwrap();
+        host::write_private(&template.0.join("observed/result"), b"secret").unwrap();
 
         preview.begin_with(&template).unwrap();
         assert_eq!(fs::read(preview.0.join("pip/wheel")).unwrap(), b"main");

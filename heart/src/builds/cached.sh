@@ -5,13 +5,25 @@ unset PM_BUILD_WORKSPACE
 # Identifies the results of all `cached` commands so far, and lists their directories.
 pm__installed=
 pm__installed_paths=()
+# The directories of `restore_cache` so far, as absolute paths.
+pm__restored_caches=()
+# The script's own input and output.
+pm__streams=$(readlink /proc/$$/fd/{0,1} || true)
 
-# cached DIRECTORY FILE... [--daily] -- COMMAND...
+# cached DIRECTORY|--workspace FILE... [--daily] [--ignore-other-files] -- COMMAND...
+# cached --observed -- COMMAND...
 cached() {
-    local directory=$1 files=() is_daily=false path entries entry checksums before stray
+    local directory=$1 files=() is_daily=false ignores_others=false checks_all=false
+    local path entries entry checksums before stray=''
+    # What the command installs apart from the directory. The functions below read this list.
+    local pm__member_paths=()
     shift
     while [ $# -gt 0 ] && [ "$1" != -- ]; do
-        if [ "$1" = --daily ]; then is_daily=true; else files+=("$1"); fi
+        case $1 in
+        --daily) is_daily=true checks_all=true ;;
+        --ignore-other-files) ignores_others=true ;;
+        *) files+=("$1") ;;
+        esac
         shift
     done
     if [ $# -lt 2 ]; then
@@ -19,6 +31,29 @@ cached() {
         return 2
     fi
     shift
+
+    case $directory in
+    --observed)
+        pm__observed "$@"
+        return
+        ;;
+    --workspace)
+        directory=node_modules checks_all=true
+        pm__member_paths=(.yarn/install-state.gz)
+        while IFS= read -rd '' path; do
+            files+=("$path")
+            pm__member_paths+=("${path%/*}/node_modules")
+            # Its content would be an input too.
+            if [ -e "${pm__member_paths[-1]}" ]; then stray=${pm__member_paths[-1]}; fi
+        done < <(pm__member_files)
+        if [ -n "$stray" ]; then
+            CACHE_HIT=false
+            pm__skip_storing "changes the project's own $stray"
+            "$@"
+            return
+        fi
+        ;;
+    esac
 
     path=$(pm__path "$directory")
     entries=${XDG_CACHE_HOME%/}/kept/${path//\//,}
@@ -31,7 +66,8 @@ cached() {
         CACHE_HIT=true
     else
         CACHE_HIT=false
-        before=$(pm__list_outside "$path" "$is_daily" "${files[@]}")
+        if [ "$ignores_others" = true ]; then checks_all=false; fi
+        before=$(pm__list_outside "$path" "$checks_all" "${files[@]}")
         "$@" || {
             echo "this command failed: $*" >&2
             return 1
@@ -41,7 +77,7 @@ cached() {
             pm__skip_storing "did not create $directory"
             return 0
         fi
-        stray=$(LC_ALL=C comm -13 <(echo "$before") <(pm__list_outside "$path" "$is_daily" "${files[@]}") | sed -n 1p)
+        stray=$(LC_ALL=C comm -13 <(echo "$before") <(pm__list_outside "$path" "$checks_all" "${files[@]}") | sed -n 1p)
         if [ -n "$stray" ]; then
             pm__skip_storing "also wrote ${stray#* }, which is outside $directory"
             return 0
@@ -50,6 +86,29 @@ cached() {
     fi
     pm__installed+=" $(< "$entry/id")"
     pm__installed_paths+=("$path")
+}
+
+# Prints the `package.json` of each subdirectory, whether or not it is a member of the workspace.
+pm__member_files() {
+    find . \( -name node_modules -o -path ./.runtimes -o -path ./.venv -o -path ./.pm-apt -o -path ./vendor/bundle \) \
+        -prune -o -name package.json ! -path ./package.json -printf '%P\0' | LC_ALL=C sort -z
+}
+
+# pm__observed COMMAND...: observed.rs has the overview. Without a sandbox, each build has other paths, so no result
+# could be reused. Functions of the shell, pipes and redirections cannot be observed.
+pm__observed() {
+    local pm=/run/paasmaker/pm status=1 state=$HOME/node_modules/.pnpm-workspace-state shell=$BASHPID
+    if [ "$pm__workspace" != /run/paasmaker/build ] || [ "$(type -t "$1")" != file ] ||
+        [ "$(readlink "/proc/$shell/fd/"{0,1})" != "$pm__streams" ]; then
+        "$@"
+        return
+    fi
+
+    # pnpm notes the time of each script in its state.
+    local ignored=(/tmp /var/tmp /cache "$state.json" "$state-v1.json" "${pm__restored_caches[@]}")
+    read -r status < <("$pm" observed /cache/observed "${ignored[@]}" -- "$@" || true) || status=1
+    [ "$status" = 0 ] || echo "this command failed: $*" >&2
+    return "$status"
 }
 
 # restore_cache DIRECTORY FILE...
@@ -61,6 +120,7 @@ restore_cache() {
     fi
     spare=$(pm__claim_spare "$directory") || return 0
     mkdir -p -- "$(dirname -- "$directory")" || return
+    pm__restored_caches+=("$HOME/$(pm__path "$directory")")
 
     origin=$(pm__cache_origin "${@:2}")
     if pm__has_spare "$spare" "$origin"; then
@@ -106,7 +166,7 @@ pm__uncached_packages() (
         find "${packages[@]}" -type f -print0 | sort -z | xargs -0r b2sum --
 )
 
-# pm__list_outside PATH IS_DAILY FILE...: prints `STATE PATH` for the files of the package that a command must not
+# pm__list_outside PATH CHECKS_ALL FILE...: prints `STATE PATH` for the files of the package that a command must not
 # write, because a build that skips the command would lack them.
 pm__list_outside() {
     # The downloads and settings of package managers, which no application reads.
@@ -114,8 +174,10 @@ pm__list_outside() {
     # Packages such as Puppeteer download programs to `.cache`. Other files are allowed next to a lock file, because
     # existing manifests use `CACHE_HIT` to write them again.
     local top=./.cache skipped=(-path "./$1" -o -name __pycache__) file
-    if [ "$2" = true ]; then top=.; fi
-    for file in "${@:3}"; do skipped+=(-o -path "./$(pm__path "$file")"); done
+    if [ "$2" = true ]; then
+        top=.
+        for file in "${@:3}" "${pm__member_paths[@]}"; do skipped+=(-o -path "./$(pm__path "$file")"); done
+    fi
 
     (cd && find "$top" \( "${skipped[@]}" \) -prune -o ! -type d -printf '%T@,%s %p\n') 2> /dev/null |
         sed 's| \./| |' | grep -avE "^[^ ]* $managers/" | LC_ALL=C sort || true
@@ -144,11 +206,9 @@ pm__key() {
         # The programs of the runtime stand for its version, and so do the names of toolchains.
         ls /run/paasmaker/tools || true
         cat /run/paasmaker/bin/* "$HOME"/.runtimes/*/.version /etc/os-release "$pm__workspace/debian-packages" || true
-        if [ "$3" = true ]; then
-            cat "$pm__workspace/system" || true
-            # Without a lock file, the settings of a package manager decide what it installs.
-            env | grep -iE '^(npm_config|yarn|bun_config|pip|uv|bundle|composer)_' | LC_ALL=C sort || true
-        fi
+        # The settings of a package manager decide which packages it leaves out, and where they come from.
+        env | grep -iE '^(npm_config|yarn|bun_config|pip|uv|bundle|composer)_' | LC_ALL=C sort || true
+        if [ "$3" = true ]; then cat "$pm__workspace/system" || true; fi
     } 2> /dev/null | sha256sum | cut -d ' ' -f 1
 }
 
@@ -170,6 +230,7 @@ pm__report_hit() {
     for file in "${@:4}"; do
         if [ -e "$file" ]; then existing+=("$file"); fi
     done
+    if [ ${#existing[@]} -gt 4 ]; then existing=("${existing[@]:0:2}" "and $((${#existing[@]} - 2)) other files"); fi
     echo "$directory is as it was: ${existing[*]:-its version} did not change" \
         "(cached $made$limit; pm deploy --clean renews it)"
 }
@@ -186,6 +247,9 @@ pm__restore() {
         cp -a --reflink=auto -- "$entry/directory" "$directory" || return
         pm__adopt "$directory" "$(< "$entry/id")"
     fi
+    if [ -f "$entry/members.tar" ]; then
+        rm -rf -- "${pm__member_paths[@]}" && tar -xpf "$entry/members.tar" || return
+    fi
 
     for file in "${@:3}"; do
         number=$((number + 1))
@@ -195,7 +259,7 @@ pm__restore() {
 
 # pm__store DIRECTORY ENTRY EARLIER_CHECKSUMS FILE...
 pm__store() {
-    local directory=$1 entry=$2 checksums=$3 entries=${2%/*} partial=$2.part old file number=0
+    local directory=$1 entry=$2 checksums=$3 entries=${2%/*} partial=$2.part old file number=0 members=()
     mkdir -p "$entries" || return
     rm -rf "$partial" || return
     if [ -e "$entry" ]; then pm__remove_entry "$entry" || return; fi
@@ -203,6 +267,10 @@ pm__store() {
     ls -t "$entries" | tail -n +2 | while read -r old; do pm__remove_entry "$entries/$old"; done
 
     mkdir "$partial" && cp -a --reflink=auto -- "$directory" "$partial/directory" || return
+    for file in "${pm__member_paths[@]}"; do
+        if [ -e "$file" ]; then members+=("$file"); fi
+    done
+    if [ ${#members[@]} != 0 ]; then tar -cf "$partial/members.tar" --format=posix -- "${members[@]}" || return; fi
     # An installation may write its lock file, which later commands read.
     for file in "${@:4}"; do
         number=$((number + 1))

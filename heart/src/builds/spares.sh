@@ -84,7 +84,7 @@ pm__later_changes() (
 
     # The error for a missing file stands for its removal.
     cd "$HOME/$1" 2> /dev/null || exit
-    pm__list . | comm -z -3 "$listing" - | sed -zEn '\,/(\.cache|__pycache__)/,d; s/^\t?[fl] [^ ]* //p' | sort -zu |
+    pm__list . | comm -z -3 "$listing" - | sed -zEn '\,/(\.cache/|__pycache__/|\.pnpm-workspace-state),d; s/^\t?[fl] [^ ]* //p' | sort -zu |
         xargs -0r sha256sum -- 2>&1
 )
 

@@ -115,6 +115,11 @@ impl CallFilter {
     }
 }
 
+/// Makes the kernel take an action at these calls of this process and its children, for good.
+pub(crate) fn filter_calls(calls: impl IntoIterator<Item = i64>, action: SeccompAction) -> io::Result<()> {
+    install(without_conditions(calls), SeccompAction::Allow, action)
+}
+
 fn without_conditions(calls: impl IntoIterator<Item = i64>) -> Rules {
     calls.into_iter().map(|call| (call, Vec::new())).collect()
 }

@@ -1,5 +1,6 @@
 //! Building again, without the cache, and with a language that no node has.
 
+mod observed;
 mod random_changes;
 
 use std::fs;

@@ -57,7 +57,7 @@ fn compare(copy: &Path, live: &Path, since: SystemTime) -> io::Result<Difference
             continue;
         }
 
-        let old = entry.metadata()?;
+        let old = entry.path().symlink_metadata()?;
         let is_recent = old.modified()? + CLOCK_TOLERANCE >= since;
         let is_missing = match live.join(name).symlink_metadata() {
             Ok(current) if is_same(&current, &old) => continue,

@@ -34,9 +34,10 @@ const SAMPLES: [&str; 11] = [
 ];
 
 /// The beginnings of texts after `pm` that are not commands for users.
-const NOT_ADVICE: [&str; 9] = [
+const NOT_ADVICE: [&str; 10] = [
     // Programs that hearts start.
     "kept-paths",
+    "observed",
     "sendmail",
     "server",
     "static",

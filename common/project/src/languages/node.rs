@@ -3,9 +3,11 @@
 mod asset_build;
 pub(crate) mod candidate;
 mod committed;
+mod installation;
 mod packages;
 mod result;
 mod version;
+pub(crate) mod workspace;
 
 use std::collections::BTreeSet;
 
@@ -325,7 +327,7 @@ pub(crate) fn add_assets(source: &Source<'_>, draft: &mut Draft) {
         let global_tools = asset_build::global_tools(source, script(&package, build).unwrap_or_default());
         let command = manager.command(&format!("run {}", quoted(build)));
         match global_tools.as_slice() {
-            [] => draft.prepare(command, FILE),
+            [] => draft.prepare(build_command(draft, &manager, build), FILE),
             tools => draft.prepare(format!("npx --yes -p {} -- {command}", tools.join(" -p ")), FILE),
         }
     }
@@ -394,7 +396,7 @@ pub(crate) fn add_packages(source: &Source<'_>, draft: &mut Draft) {
     if let Some(Ok(package)) = read_package_json(source) {
         version::toolchain(source, draft, &package);
         let manager = PackageManager::add(source, draft, &package);
-        manager.add_cached_install(source, draft, &package, FILE);
+        installation::add(source, draft, &package, &manager);
     }
 }
 
@@ -425,14 +427,7 @@ fn add_install(source: &Source<'_>, draft: &mut Draft, package: &Value) -> Packa
         draft.prepare("rm -rf node_modules", "node_modules");
     }
 
-    let has_workspaces = package.get("workspaces").is_some() || source.has("pnpm-workspace.yaml");
-    let reason = manager.lock.unwrap_or(FILE);
-    if has_workspaces {
-        // The packages of workspaces are in several directories.
-        manager.add_install(draft, reason);
-    } else {
-        manager.add_cached_install(source, draft, package, reason);
-    }
+    installation::add(source, draft, package, &manager);
     manager
 }
 
@@ -466,7 +461,7 @@ pub(crate) fn add_own_build(
         if !draft.build_as_declared()
             && let Some(name) = build.iter().find(|name| script(package, name).is_some())
         {
-            draft.prepare(manager.command(&format!("run {name}")), FILE);
+            draft.prepare(build_command(draft, manager, name), FILE);
         }
     });
 
@@ -475,6 +470,17 @@ pub(crate) fn add_own_build(
             draft.arrange(finish, file);
         }
     }
+}
+
+/// The command that runs a build script. That of a member or a frontend is repeated only if its inputs have changed.
+fn build_command(draft: &Draft, manager: &PackageManager, name: &str) -> String {
+    let command = manager.command(&format!("run {}", quoted(name)));
+    // Nearly every edit changes the inputs of a whole project, so observing its build would only slow it down.
+    let is_whole_project =
+        !draft.is_member && draft.language.as_ref().is_some_and(|language| language.plugin == runtime::NODE);
+    let needs_network = manager.npx_package().is_some();
+
+    if is_whole_project || needs_network { command } else { format!("cached --observed -- {command}") }
 }
 
 /// The site that the build creates, if it creates one.

@@ -1,15 +1,15 @@
 //! Python: packages installed by pip or uv in a virtual environment, and the web server for the framework.
 
+pub(crate) mod installation;
 mod poetry;
 pub(crate) mod server;
 mod wheels;
 
-use common::launch::quoted;
 use common::manifest::runtime;
-use common::pattern::pattern;
 
+use self::installation::{GROUPS_INSTALL, Installation, UV_INSTALL, UV_SYNC};
 use crate::draft::{Command, Draft, Program};
-use crate::evidence::dependencies::{Dependencies, Dependency, included, production_groups, requirements_file};
+use crate::evidence::dependencies::{Dependencies, Dependency, production_groups, requirements_file};
 use crate::formats::toml::toml_text;
 use crate::languages::node;
 use crate::languages::version::VersionSource;
@@ -19,12 +19,6 @@ pub(crate) use server::flask_application;
 
 const VERSION_SOURCE: VersionSource =
     VersionSource { plugin: runtime::PYTHON, files: &[".python-version", "runtime.txt"], numbers: 2 };
-/// The command that installs the packages of `uv.lock`.
-pub(crate) const UV_SYNC: &str = ".venv/bin/pip install uv && .venv/bin/uv sync --frozen --no-dev";
-/// The command that installs the packages of `pyproject.toml`, but not the project itself.
-const UV_INSTALL: &str = ".venv/bin/pip install uv && .venv/bin/uv pip install --python .venv -r pyproject.toml";
-/// The beginning of the command that installs dependency groups, which pip knows from version 25.1 on.
-const GROUPS_INSTALL: &str = ".venv/bin/pip install --upgrade pip && .venv/bin/pip install";
 /// Files that only Python projects have, and the commands that install their packages.
 const INSTALL_COMMANDS: [(&str, &str); 6] = [
     ("uv.lock", UV_SYNC),
@@ -78,11 +72,8 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
     }
     if let Some((file, install)) = &facts.packages {
         let server_package = server.as_ref().map_or("", |server| server.package);
-        let mut commands = format!("python -m venv .venv && {install}");
-        if !server_package.is_empty() && !names_package(source, server_package) {
-            commands = format!("{commands} && .venv/bin/pip install {server_package}");
-        }
-        draft.prepare(cached_install(source, file, &commands), file);
+        let servers = if names_package(source, server_package) { None } else { Some(server_package) };
+        Installation { file, command: install, servers: servers.as_slice() }.add(source, draft);
         if *file == poetry::LOCK_FILE {
             poetry::add_own_commands(source, draft);
         }
@@ -179,38 +170,6 @@ fn install_groups(source: &Source<'_>) -> Option<(&'static str, String)> {
         return None;
     }
     Some(("pyproject.toml", format!("{GROUPS_INSTALL} --group {}", groups.join(" --group "))))
-}
-
-/// The commands that install packages. They run when the files change, after a day if versions are not pinned, and
-/// every time if the project itself is a package.
-fn cached_install(source: &Source<'_>, file: &str, commands: &str) -> String {
-    let text = source.text(file).unwrap_or_default();
-    let is_package = ["pyproject.toml", "setup.py"].contains(&file)
-        || text.lines().map(str::trim_start).any(|line| line.starts_with("-e") || line.starts_with('.'));
-    let only_lists_packages = (commands.contains(UV_INSTALL) || commands.contains(GROUPS_INSTALL))
-        && !pattern!(r"tool\.uv|file:|\bdynamic *=").is_match(&text);
-    if is_package && !only_lists_packages {
-        return commands.to_owned();
-    }
-
-    let files = included(source, file);
-    let mut inputs: Vec<String> = files.iter().map(|file| quoted(file)).collect();
-    if !files.iter().all(|file| pins_versions(source, file)) {
-        inputs.push("--daily".to_owned());
-    }
-    format!("cached .venv {} -- bash -c '{commands}'", inputs.join(" "))
-}
-
-/// True for a lock file, and for a list of requirements in which each has an exact version.
-fn pins_versions(source: &Source<'_>, file: &str) -> bool {
-    if file.ends_with(".lock") {
-        return true;
-    }
-
-    let text = source.text(file).unwrap_or_default();
-    let exact = pattern!(r"^[^;#]*==[^*;#]*($|[;#])");
-    let is_requirement = |line: &&str| line.starts_with(char::is_alphanumeric);
-    file != "pyproject.toml" && text.lines().map(str::trim).filter(is_requirement).all(|line| exact.is_match(line))
 }
 
 /// The version of Python in the file that describes the project.

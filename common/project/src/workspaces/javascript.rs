@@ -1,7 +1,7 @@
 //! Workspaces of pnpm, npm, Yarn and Bun. Packages are installed once, at the top. Each application becomes a type, and
 //! the libraries that it uses are built before it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use common::manifest::parse_foreign;
 use common::pattern::pattern;
@@ -10,25 +10,17 @@ use serde_json::Value;
 use crate::draft::{Draft, Process, Program, label};
 use crate::evidence::dockerfile;
 use crate::evidence::frameworks::is_for_development;
-use crate::languages::members::{self, Patterns, within};
+use crate::languages::members::{self, within};
 use crate::languages::node::candidate;
+use crate::languages::node::workspace::{
+    Member, PNPM_WORKSPACE_FILE, dependencies, invalid_member_notices, members, parse, take_with_dependencies,
+};
 use crate::languages::node::{
     FILE, PackageManager, add_manager, add_own_build, add_runtime, add_start, frameworks_of, script,
 };
 use crate::needs;
 use crate::source::Source;
 use crate::workspaces::uv;
-
-const PNPM_WORKSPACE_FILE: &str = "pnpm-workspace.yaml";
-
-/// A project in a workspace.
-struct Member {
-    directory: String,
-    package: Value,
-}
-
-/// The members by the names of their packages.
-type Members = BTreeMap<String, Member>;
 
 /// Adds a workspace that has applications; returns false for other projects.
 pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
@@ -235,93 +227,5 @@ impl Member {
             process.is_worker = members::is_worker(self.name());
         }
         draft
-    }
-}
-
-/// Moves a member to `ordered`, after the members that it uses. In a cycle, the member named first comes last.
-fn take_with_dependencies(name: &str, remaining: &mut Members, ordered: &mut Vec<Member>) {
-    if let Some(member) = remaining.remove(name) {
-        for (name, _) in dependencies(&member.package) {
-            take_with_dependencies(name, remaining, ordered);
-        }
-        ordered.push(member);
-    }
-}
-
-fn members(paths: &BTreeSet<String>, read: &dyn Fn(&str) -> Option<String>) -> Members {
-    member_directories(paths, read)
-        .into_iter()
-        .map(|directory| {
-            let package = parse(read(&format!("{directory}/{FILE}")));
-            let name = package.get("name").and_then(Value::as_str).unwrap_or(directory).to_owned();
-            (name, Member { directory: directory.to_owned(), package })
-        })
-        .collect()
-}
-
-fn member_directories<'a>(paths: &'a BTreeSet<String>, read: &dyn Fn(&str) -> Option<String>) -> Vec<&'a str> {
-    let patterns = patterns(read);
-    paths
-        .iter()
-        .filter_map(|path| path.strip_suffix(FILE)?.strip_suffix('/'))
-        .filter(|directory| patterns.matches(directory))
-        .collect()
-}
-
-/// A notice for each member whose `package.json` is not valid JSON.
-fn invalid_member_notices(paths: &BTreeSet<String>, read: &dyn Fn(&str) -> Option<String>) -> Vec<String> {
-    member_directories(paths, read)
-        .into_iter()
-        .filter_map(|directory| {
-            let path = format!("{directory}/{FILE}");
-            let error = serde_json::from_str::<Value>(&read(&path)?).err()?;
-            let line = error.line();
-            Some(format!("{path}:{line} is not valid JSON, so its scripts and dependencies are left out: {error}"))
-        })
-        .collect()
-}
-
-/// The content of a `package.json`; null if the file is missing or invalid.
-fn parse(package: Option<String>) -> Value {
-    serde_json::from_str(&package.unwrap_or_default()).unwrap_or_default()
-}
-
-fn dependencies(package: &Value) -> impl Iterator<Item = (&String, &Value)> {
-    ["dependencies", "devDependencies"].into_iter().filter_map(|key| package.get(key)?.as_object()).flatten()
-}
-
-fn patterns(read: &dyn Fn(&str) -> Option<String>) -> Patterns {
-    let package = parse(read(FILE));
-    let listed = package
-        .pointer("/workspaces/packages")
-        .or_else(|| package.get("workspaces"))
-        .and_then(Value::as_array)
-        .into_iter()
-        .flatten()
-        .filter_map(Value::as_str);
-    let pnpm = read(PNPM_WORKSPACE_FILE).and_then(|text| parse_foreign(&text).ok());
-    let listed_for_pnpm = pnpm.iter().flat_map(|(root, _)| root.one_or_more("packages")).filter_map(|node| node.text());
-    let (excluded, included): (Vec<&str>, Vec<&str>) =
-        listed.chain(listed_for_pnpm).partition(|glob| glob.starts_with('!'));
-    Patterns::new(&included, &excluded)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn member_with_invalid_json_gets_a_notice() {
-        let files = BTreeMap::from([
-            ("package.json", r#"{"workspaces": ["apps/*"]}"#),
-            ("apps/api/package.json", "{\n,}"),
-            ("apps/web/package.json", "{}"),
-        ]);
-        let paths: BTreeSet<String> = files.keys().map(|path| (*path).to_owned()).collect();
-
-        let notices = invalid_member_notices(&paths, &|path| files.get(path).map(|text| (*text).to_owned()));
-
-        assert_eq!(notices.len(), 1);
-        assert!(notices.concat().starts_with("apps/api/package.json:2 is not valid JSON"), "{notices:?}");
     }
 }

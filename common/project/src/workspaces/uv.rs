@@ -7,7 +7,8 @@ use common::pattern::{capture, pattern};
 
 use crate::draft::{Command, Draft, Process, Program, label};
 use crate::languages::members::{self, Patterns, within};
-use crate::languages::python::{self, UV_SYNC, server};
+use crate::languages::python::installation::{Installation, UV_SYNC};
+use crate::languages::python::{self, server};
 use crate::needs;
 use crate::source::Source;
 
@@ -28,11 +29,9 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
     }
 
     python::add_language(source, draft);
-    let mut commands = format!("python -m venv .venv && {UV_SYNC} --all-packages --python .venv");
-    for package in workspace.servers.iter().filter(|package| !package.is_empty()) {
-        commands = format!("{commands} && .venv/bin/pip install {package}");
-    }
-    draft.prepare(commands, "uv.lock");
+    let command = format!("{UV_SYNC} --all-packages --python .venv");
+    let servers = Vec::from_iter(workspace.servers.iter().copied());
+    Installation { file: "uv.lock", command: &command, servers: &servers }.add(source, draft);
     draft.set("VIRTUAL_ENV", "/app/.venv");
 
     workspace.add(source, draft);

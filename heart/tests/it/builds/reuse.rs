@@ -61,6 +61,28 @@ async fn installation_without_a_lock_file_is_reused_for_a_day_with_the_lock_file
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn workspace_gets_the_packages_of_its_members_until_one_of_them_or_a_setting_changes() {
+    let node = Node::started().await;
+    let install = "cached --workspace source.txt -- eval 'echo installing; mkdir -p {.,web}/node_modules; \
+                   cp web/package.json web/node_modules; $extra'; cat web/node_modules/package.json";
+    let builds = [
+        ("echo 1 > web/package.json", true, "1"),
+        ("echo 1 > web/package.json", false, "1"),
+        ("echo 2 > web/package.json", true, "2"),
+        ("echo 2 > web/package.json; export NPM_CONFIG_OMIT=optional", true, "2"),
+        ("echo 3 > web/package.json; extra='touch web/worker.js'", true, "3"),
+        ("echo 3 > web/package.json; extra='touch web/worker.js'", true, "3"),
+    ];
+
+    for (job, (change, installs, version)) in (1..).zip(builds) {
+        let log = run(&node, job, &["mkdir web", change, install]).await;
+
+        assert_eq!(log.contains("installing"), installs, "after `{change}`: {log}");
+        assert!(log.lines().any(|line| line == version), "after `{change}`: {log}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn cache_of_a_framework_survives_a_failed_build_but_not_a_change_of_the_packages() {
     let node = Node::started().await;
     let install = "cached packages source.txt -- install";

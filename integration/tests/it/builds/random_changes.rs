@@ -1,6 +1,8 @@
 //! A cache never changes the result: after each random change of a project, its running release has the same paths,
 //! contents, modes and owners as that of a new application. `PM_TEST_SEED` chooses the changes.
 
+mod shapes;
+
 use std::fs::{self, File, Permissions};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
@@ -25,6 +27,7 @@ application:
             - restore_cache .compiled; mkdir -p .compiled; date +%N >> .compiled/runs; save_cache .compiled
             - (cd packages; bash ../patch.sh 2> /dev/null || true)
             - find src -type f -size -2 -print0 | sort -z | xargs -0r cat > bundle
+            - cached --observed -- sh -c 'mkdir new; cp -R src/a packages/first/lib new; mv new copied; true'
             - bash make.sh
 instances:
   - name: web
@@ -72,6 +75,10 @@ const BASE_IMAGES: [&str; 2] = [
 /// The size of the large files, which spread the project over several parts.
 const LARGE_BYTES: usize = 2 << 20;
 
+fn seed() -> Result<u64> {
+    Ok(std::env::var("PM_TEST_SEED").map_or(Ok(1), |seed| seed.parse())?)
+}
+
 /// A project that changes at random.
 struct Project {
     root: PathBuf,
@@ -84,7 +91,7 @@ struct Project {
 
 impl Project {
     fn new(root: PathBuf) -> Result<Self> {
-        let seed = std::env::var("PM_TEST_SEED").map_or(Ok(1), |seed| seed.parse())?;
+        let seed = seed()?;
         let history = vec![format!("PM_TEST_SEED={seed}")];
         let mut project = Self { root, random: Rng::with_seed(seed), files: Vec::new(), history };
 

@@ -1,19 +1,18 @@
 //! The package manager of a Node.js project: the manager that it names, or else the manager that wrote its lock file.
 
-use common::launch::quoted;
 use common::pattern::pattern;
 use common::toolchain::ANY;
 use serde_json::Value;
 
+use super::FILE;
 use super::version::dev_engine;
-use super::{FILE, script};
+use super::workspace::PNPM_WORKSPACE_FILE;
 use crate::draft::Draft;
-use crate::evidence::dependencies::keys;
 use crate::languages::version::declared::{self, Declared};
 use crate::languages::version::toolchain;
 use crate::source::Source;
 
-const NPM: &str = "npm";
+pub(super) const NPM: &str = "npm";
 const BUN: &str = "bun";
 /// The lock files with their package managers, in the order in which they count.
 const LOCK_FILES: [(&str, &str); 6] = [
@@ -24,12 +23,8 @@ const LOCK_FILES: [(&str, &str); 6] = [
     ("bun.lock", BUN),
     ("bun.lockb", BUN),
 ];
-/// The files with settings that change what is installed.
-const SETTINGS_FILES: [&str; 5] = [".npmrc", ".yarnrc", ".yarnrc.yml", ".pnpmfile.cjs", "bunfig.toml"];
-/// The project's own scripts that an installation runs, in their order. Yarn 2 and later leave out `prepare`.
-const INSTALL_SCRIPTS: [&str; 4] = ["preinstall", "install", "postinstall", "prepare"];
 /// Build tools are usually development dependencies.
-const WITH_DEV_PACKAGES: &str = "env NODE_ENV=development";
+pub(super) const WITH_DEV_PACKAGES: &str = "env NODE_ENV=development";
 
 /// A package manager.
 pub(crate) struct PackageManager {
@@ -48,7 +43,7 @@ impl PackageManager {
     /// Finds the package manager, and adds its toolchain.
     pub(super) fn add(source: &Source<'_>, draft: &mut Draft, package: &Value) -> Self {
         let ManagerChoice { name, lock, declared } = choose(source, package);
-        let is_workspace = source.has("pnpm-workspace.yaml");
+        let is_workspace = source.has(PNPM_WORKSPACE_FILE);
         let lock_text = lock.filter(|file| *file != "bun.lockb").and_then(|file| source.text(file));
         let implied = implied_version(name, lock_text.as_deref(), is_workspace);
 
@@ -77,7 +72,7 @@ impl PackageManager {
     }
 
     /// The first number of its version.
-    fn major(&self) -> Option<char> {
+    pub(super) fn major(&self) -> Option<char> {
         self.version.chars().find(char::is_ascii_digit)
     }
 
@@ -138,63 +133,13 @@ impl PackageManager {
         }
     }
 
-    /// Adds the installation of all packages, without a cache.
-    pub(super) fn add_install(&self, draft: &mut Draft, reason: &str) {
-        draft.prepare(self.install_command(), reason);
+    /// Its lock file, or the one that its installation writes.
+    pub(super) fn lock_file(&self) -> Option<&'static str> {
+        self.lock.or_else(|| Some(LOCK_FILES.into_iter().find(|(_, name)| *name == self.name)?.0))
     }
 
-    /// Adds the installation of all packages. They come from the cache until the lock file changes, or for a day if
-    /// there is none.
-    pub(super) fn add_cached_install(&self, source: &Source<'_>, draft: &mut Draft, package: &Value, reason: &str) {
-        if self.lock.is_none() && !has_only_published_packages(package) {
-            return self.add_install(draft, reason);
-        }
-        let scripts = self.install_scripts(source, package);
-
-        // Without a lock file, `cached` restores the one that the installation writes.
-        let lock = self.lock.or_else(|| Some(LOCK_FILES.into_iter().find(|(_, name)| *name == self.name)?.0));
-        let mut inputs: Vec<String> = lock.into_iter().chain([FILE]).map(str::to_owned).collect();
-        inputs.extend(SETTINGS_FILES.into_iter().filter(|file| source.has(file)).map(str::to_owned));
-        // A changed patch does not apply to packages that have its earlier version.
-        if scripts.iter().filter_map(|name| script(package, name)).any(|command| command.contains("patch-package")) {
-            let patches = source.paths.iter().filter(|path| path.starts_with("patches/"));
-            inputs.extend(patches.map(|path| quoted(path)));
-        }
-        if self.lock.is_none() {
-            inputs.push("--daily".to_owned());
-        }
-        let install = format!("cached node_modules {} -- {}", inputs.join(" "), self.install_command());
-        draft.prepare(install, reason);
-
-        // These scripts can read any file of the project. The cached packages already have their earlier effects, on
-        // which a script may fail; a new installation then runs all of them.
-        let install_again = format!("rm -rf node_modules; {}; CACHE_HIT=false", self.install_command());
-        for name in scripts {
-            let command = format!("{WITH_DEV_PACKAGES} {}", self.command(&format!("run {name}")));
-            draft.arrange(format!("[ \"${{CACHE_HIT:-}}\" != true ] || {command} || {{ {install_again}; }}"), FILE);
-        }
-    }
-
-    fn install_command(&self) -> String {
+    pub(super) fn install_command(&self) -> String {
         format!("{WITH_DEV_PACKAGES} {}", self.with_fallback(self.install_arguments()))
-    }
-
-    /// The names of the project's own scripts that an installation runs.
-    fn install_scripts(&self, source: &Source<'_>, package: &Value) -> Vec<&'static str> {
-        let turns_off = pattern!(r#"(?m)^\s*(--(install\.)?)?ignore-scripts\s*[= ]\s*"?true"#);
-        let settings = [".npmrc", ".yarnrc"].map(|file| source.text(file));
-        if settings.iter().flatten().any(|text| turns_off.is_match(text)) {
-            return Vec::new();
-        }
-
-        let mut skipped = Vec::new();
-        if matches!((self.name, self.major()), ("yarn", Some('2'..))) {
-            skipped.push("prepare");
-        } else if script(package, "install").is_some() {
-            // `run install` includes its hooks.
-            skipped.extend(["preinstall", "postinstall"]);
-        }
-        INSTALL_SCRIPTS.into_iter().filter(|name| script(package, name).is_some() && !skipped.contains(name)).collect()
     }
 
     /// The command that removes development dependencies, unless the application says not to, as on Heroku.
@@ -202,17 +147,6 @@ impl PackageManager {
         let command = self.with_fallback(self.prune_arguments()?);
         Some(format!("[ \"${{NPM_CONFIG_PRODUCTION:-}}\" = false ] || CI=true {command}"))
     }
-}
-
-/// True if a project has packages, and none of them comes from its own files, which can change with any deployment.
-fn has_only_published_packages(package: &Value) -> bool {
-    let has_packages =
-        ["dependencies", "devDependencies"].iter().any(|section| keys(package, section).next().is_some());
-    let local = pattern!(r#":"((file|link|portal|patch|git\+file):|\.\.?/|[^"]*\.(tgz|tar\.gz)")"#);
-    let sections = ["dependencies", "devDependencies", "optionalDependencies", "overrides", "resolutions", "pnpm"];
-    let has_local = sections.iter().filter_map(|name| package.get(name)).any(|list| local.is_match(&list.to_string()));
-
-    has_packages && !has_local && package.pointer("/pnpm/patchedDependencies").is_none()
 }
 
 /// The package manager that a project's files ask for.

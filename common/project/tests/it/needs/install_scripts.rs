@@ -18,6 +18,14 @@ fn scripts_run_again_with_cached_packages() {
 }
 
 #[test]
+fn each_manager_repeats_the_scripts_that_only_it_runs() {
+    let package = ("package.json", r#"{"scripts": {"prepublish": "a", "pnpm:devPreinstall": "b", "start": "c"}}"#);
+
+    check(&[package, LOCK], &["run prepublish", "!run pnpm:devPreinstall"]);
+    check(&[package, ("pnpm-lock.yaml", "")], &["run pnpm:devPreinstall", "!run prepublish"]);
+}
+
+#[test]
 fn changed_patch_renews_the_cache() {
     check(
         &[PACKAGE, LOCK, ("patches/left-pad.patch", "")],

@@ -59,11 +59,91 @@ fn packages_from_the_projects_own_files_are_installed_every_time() {
 #[test]
 fn bundler_gets_its_cache_although_its_packages_are_installed_every_time() {
     let local = r#"{"scripts": {"build": "next build"}, "dependencies": {"next": "15", "shared": "file:shared.tgz"}}"#;
-    let member = r#"{"scripts": {"build": "next build"}, "dependencies": {"next": "15"}}"#;
-    let workspace = r#"{"workspaces": ["apps/*"]}"#;
 
     check(&[("package.json", local)], &["!cached", "restore_cache .next/cache", "save_cache .next/cache"]);
-    check(&[("package.json", workspace), ("apps/web/package.json", member)], &["!cached", "restore_cache "]);
+}
+
+const WORKSPACE: (&str, &str) = ("package.json", r#"{"workspaces": ["apps/*", "packages/*"]}"#);
+const LOCK: (&str, &str) = ("package-lock.json", "{}");
+const WEB: (&str, &str) =
+    ("apps/web/package.json", r#"{"scripts": {"build": "next build"}, "dependencies": {"next": "15", "db": "*"}}"#);
+
+/// H7
+#[test]
+fn workspace_reuses_its_packages_and_its_builds_but_runs_the_install_scripts_of_its_members() {
+    let library = r#"{"name": "db", "bin": "./seed.js", "scripts": {"postinstall": "node generate.js"}}"#;
+
+    check(
+        &[
+            WORKSPACE,
+            LOCK,
+            WEB,
+            ("packages/db/package.json", library),
+            ("packages/db/seed.js", ""),
+            ("apps/web/.npmrc", ""),
+            ("prisma/schema.prisma", ""),
+        ],
+        &[
+            "cached --workspace package-lock.json package.json apps/web/.npmrc packages/db/seed.js prisma/schema.prisma \
+             --ignore-other-files --",
+            " != true ] || (cd ./packages/db && env NODE_ENV=development npm run postinstall)",
+            "restore_cache .next/cache",
+            "cached --observed -- npm run build",
+        ],
+    );
+}
+
+#[test]
+fn workspace_is_installed_every_time_if_the_installation_copies_or_builds_a_member() {
+    let libraries = [
+        r#"{"dependenciesMeta": {"shared": {"injected": true}}}"#,
+        r#"{"bin": {"seed": "dist/seed.js"}, "scripts": {"prepare": "tsc"}}"#,
+        r#"{"dependencies": {"other": "file:../../libs/other"}}"#,
+    ];
+    for library in libraries {
+        check(&[WORKSPACE, LOCK, WEB, ("packages/db/package.json", library)], &["!cached --workspace"]);
+    }
+
+    let unknown_members = ("package.json", r#"{"workspaces": ["apps/*", "{packages,tools}/*"]}"#);
+    check(&[unknown_members, LOCK, WEB], &["!cached --workspace"]);
+}
+
+#[test]
+fn yarn_does_not_serve_an_old_copy_of_a_local_package() {
+    for package in [r#"{"dependencies": {"shared": "file:shared"}}"#, r#"{"dependencies": {"shared": "./shared"}}"#] {
+        check(&[("package.json", package), ("yarn.lock", ""), ("server.js", "")], &["!cached"]);
+    }
+}
+
+#[test]
+fn frontend_is_observed_and_a_whole_project_is_not() {
+    let package = r#"{"scripts": {"build": "vite build"}, "devDependencies": {"vite": "6"}}"#;
+
+    check(
+        &[("requirements.txt", "flask"), ("app.py", FLASK), ("frontend/package.json", package)],
+        &["cached --observed -- npm run build"],
+    );
+    check(&[("package.json", package), ("index.html", "")], &["!--observed"]);
+}
+
+#[test]
+fn python_package_reuses_its_dependencies_and_installs_its_own_code_again() {
+    let project = ("pyproject.toml", "[project]\nname = 'shop'\ndependencies = ['flask']\n[build-system]\n");
+    let lock = "[[package]]\r\nname = \"shop\"\r\nversion = \"1\"\r\nsource = { editable = \".\" }\r\n";
+    let requirements = [("requirements.txt", "-r base.txt\n"), ("base.txt", "flask==3.1.0\n./lib\n")];
+
+    check(
+        &[project, ("app.py", FLASK)],
+        &["cached .venv pyproject.toml --daily --ignore-other-files --", " != true ] || .venv/bin/pip install . ||"],
+    );
+    check(
+        &[project, ("uv.lock", lock), ("app.py", FLASK)],
+        &["cached .venv uv.lock --", "--python .venv --inexact --reinstall-package shop ||"],
+    );
+    check(
+        &[requirements[0], requirements[1], ("lib/setup.py", ""), ("app.py", FLASK)],
+        &["base.txt lib/setup.py --daily", " != true ] || .venv/bin/pip install -r requirements.txt ||"],
+    );
 }
 
 #[test]
