@@ -81,7 +81,13 @@ impl Shortages {
         match sample.shortage_since(&previous, load) {
             Some(shortage) => {
                 let since = *self.short_since.get_or_insert(previous.at);
-                if now.duration_since(since) >= ONSET || sample.kills > previous.kills {
+                // Programs that are killed and start again make threads wait too, but the cause is still memory.
+                let follows_memory = shortage == Shortage::Processor
+                    && self
+                        .last
+                        .is_some_and(|(last, seen)| last == Shortage::Memory && now.duration_since(seen) < AFTERMATH);
+                let counts = now.duration_since(since) >= ONSET || sample.kills > previous.kills;
+                if counts && !follows_memory {
                     self.last = Some((shortage, now));
                 }
             }
@@ -194,6 +200,17 @@ mod tests {
 
         assert_eq!(reports(AMPLE, 2, killing)[1], None, "an instance has exceeded its own limit");
         assert_eq!(reports(Load { memory_available: 50, ..AMPLE }, 2, killing)[1], Some(Shortage::Memory));
+    }
+
+    #[test]
+    fn waiting_threads_do_not_hide_a_shortage_of_memory() {
+        let reported = reports(Load { memory_available: 50, ..AMPLE }, 33, |second, sample| {
+            sample.kills = u64::from(second > 0);
+            sample.runnable_per_processor = 30;
+        });
+
+        let expected = [Shortage::Memory, Shortage::Memory, Shortage::Processor];
+        assert_eq!([1, 30, 31].map(|second| reported[second]), expected.map(Some));
     }
 
     #[test]

@@ -113,8 +113,8 @@ impl Servers {
         Ok(Repairs { promotions: count("Promote("), placements: count("Place("), copies })
     }
 
-    /// Waits for five minutes, and returns the first line of the status that names an overload.
-    async fn endure(&self) -> Option<String> {
+    /// Waits for five minutes, and returns the first line of the status that names this shortage.
+    async fn endure(&self, shortage: &str) -> Option<String> {
         let minutes: u64 = rounds(5, 5, 5);
         let mut reported = None;
         let asking = async {
@@ -122,7 +122,7 @@ impl Servers {
                 lasts(STATUS_INTERVAL).await;
                 // The cluster may be too slow to answer.
                 let status = self.cluster.pm(&["cluster", "status"]).await.map(|output| output.stdout);
-                let is_overload = |line: &&str| line.contains("is overloaded");
+                let is_overload = |line: &&str| line.contains(&format!("is overloaded: it lacks {shortage}"));
                 reported = status.unwrap_or_default().lines().find(is_overload).map(str::to_owned);
             }
             std::future::pending::<()>().await;
@@ -146,9 +146,9 @@ impl Servers {
         Ok(())
     }
 
-    /// Lifts the limits after five minutes, and prints the recovery. Returns the broken promises.
-    async fn recover(&mut self, shortage: &str, before: Repairs) -> Result<Vec<String>> {
-        let reported = self.endure().await;
+    /// Lifts the limits after five minutes, prints the recovery, and checks the promises.
+    async fn recover(mut self, shortage: &str, before: Repairs) -> Result<()> {
+        let reported = self.endure(shortage).await;
         self.limits.iter().try_for_each(Limits::lift)?;
         let lifted_at = Instant::now();
         self.restart_killed_agents()?;
@@ -172,10 +172,12 @@ impl Servers {
         let promises = [
             (served.is_ok() && recovery <= RECOVERY_MAX, "all databases serve in time"),
             (repairs.placements == 0 && repairs.copies <= repairs.promotions, "no copy is made in vain"),
-            (reported.is_some_and(|line| line.contains(shortage)), "the status names the shortage"),
+            (reported.is_some(), "the status names the shortage"),
         ];
-        let broken = promises.into_iter().filter(|(is_kept, _)| !is_kept);
-        Ok(broken.map(|(_, promise)| format!("{shortage}: {promise}")).collect())
+        let broken = Vec::from_iter(promises.into_iter().filter(|(is_kept, _)| !is_kept).map(|(_, promise)| promise));
+        ensure!(broken.is_empty(), "{broken:#?}");
+        self.cluster.mark_passed();
+        Ok(())
     }
 }
 
@@ -184,19 +186,23 @@ mod soak {
 
     /// K11
     #[tokio::test]
-    async fn twenty_databases_serve_again_after_an_overload_without_needless_copies() -> Result<()> {
-        let mut servers = Servers::start().await?;
-
+    async fn twenty_databases_serve_again_after_a_shortage_of_processor_time() -> Result<()> {
+        let servers = Servers::start().await?;
         let before = servers.count_repairs().await?;
+
         try_join_all(servers.limits.iter().map(Limits::starve_processors)).await?;
-        let mut broken = servers.recover("processor", before).await?;
 
+        servers.recover("processor", before).await
+    }
+
+    /// K11
+    #[tokio::test]
+    async fn twenty_databases_serve_again_after_a_shortage_of_memory() -> Result<()> {
+        let servers = Servers::start().await?;
         let before = servers.count_repairs().await?;
-        servers.limits.iter().try_for_each(Limits::starve_memory)?;
-        broken.extend(servers.recover("memory", before).await?);
 
-        ensure!(broken.is_empty(), "{broken:#?}");
-        servers.cluster.mark_passed();
-        Ok(())
+        servers.limits.iter().try_for_each(Limits::starve_memory)?;
+
+        servers.recover("memory", before).await
     }
 }

@@ -17,6 +17,8 @@ const PERIOD: Duration = Duration::from_millis(100);
 const STARVED_SHARE: u32 = 4;
 /// The step in which the limit for memory is lowered.
 const MEMORY_STEP_BYTES: u64 = 4 << 20;
+/// The score for running out of memory that databases get: between the agent's and that of applications.
+const DATABASE_SCORE: &str = "400";
 
 /// The groups of one machine, in the order of [`CONTROLLERS`].
 pub(super) struct Limits([PathBuf; 3]);
@@ -53,9 +55,26 @@ impl Limits {
         Ok(fs::write(cpu.join("cpu.cfs_quota_us"), quota.as_micros().to_string())?)
     }
 
+    /// Makes the kernel kill databases before the agent. systemd's unit does that with a negative score for the agent,
+    /// which containers refuse.
+    fn protect_agent(&self) -> Result<()> {
+        let [.., memory] = &self.0;
+        let lists =
+            Command::new("find").arg(memory).args(["-name", "cgroup.procs", "-exec", "cat", "{}", "+"]).output()?;
+        for pid in String::from_utf8(lists.stdout)?.lines() {
+            let process = Path::new("/proc").join(pid);
+            if fs::read_to_string(process.join("comm")).is_ok_and(|name| name.starts_with("postgres")) {
+                // The process may have ended.
+                fs::write(process.join("oom_score_adj"), DATABASE_SCORE).ok();
+            }
+        }
+        Ok(())
+    }
+
     /// Lowers the limit until the kernel finds nothing more to reclaim.
     pub(super) fn starve_memory(&self) -> Result<()> {
         let [.., memory] = &self.0;
+        self.protect_agent()?;
         let usage = read_number(&memory.join("memory.usage_in_bytes"))?;
 
         let mut limit = usage;
