@@ -49,7 +49,7 @@ impl From<io::Error> for Obstacle {
     }
 }
 
-/// What a system call does with a path.
+/// The effect of a system call on a path.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Effect {
     /// Asks for its kind, size, mode or target.

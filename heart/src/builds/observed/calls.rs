@@ -26,7 +26,7 @@ enum PathArgument {
     Descriptor(usize),
 }
 
-/// What a call does.
+/// The operation that a system call performs, with the places of its arguments.
 #[derive(Clone, Copy, Debug)]
 enum Meaning {
     Access(PathArgument, Effect),

@@ -1,4 +1,4 @@
-//! What a command can learn about a path, in a form that can be compared between builds.
+//! The state and the content of paths, in a form that can be compared between builds.
 
 use std::ffi::OsString;
 use std::fs::{self, File};

@@ -16,7 +16,7 @@ use super::accesses::{Accesses, Effect, Obstacle};
 use super::calls::{self, Call};
 use crate::sandbox::filter_calls;
 
-/// How long the helpers of a command may take to end after it. esbuild, for example, ends when its input is closed.
+/// The time to wait for child processes after the command has exited. esbuild, for example, exits shortly afterwards.
 const HELPERS_TIMEOUT: Duration = Duration::from_millis(500);
 /// Shells report the death by a signal as this number plus the signal.
 const SIGNAL_STATUS: c_int = 128;

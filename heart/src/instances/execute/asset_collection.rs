@@ -65,8 +65,13 @@ impl AssetCollection {
         for delay in ATTEMPT_DELAYS {
             host::delay(delay).await;
             let _turn = executor.asset_collections.lock().await;
+
+            let is_first_attempt = delay.is_zero();
+            if is_first_attempt && self.store.exists() {
+                return;
+            }
             let server = executor.servers.lock().get(&self.instance).cloned();
-            let Some(server) = server.filter(|_| !(delay.is_zero() && self.store.exists())) else { return };
+            let Some(server) = server else { return };
 
             match self.attempt(executor, server.address()).await {
                 Ok(Certainty::Sure) => return,

@@ -91,7 +91,10 @@ fn allow_overlap(draft: &mut Draft<'_>, trusts_names: bool) {
     let overlapping = draft.application.current_or_newest().filter(|version| version.spec.overlaps_on_uploads());
     // A new plan may have found a database in a directory that had only uploads.
     let has_plan = draft.request.options.observation.as_ref().is_some_and(|observation| observation.is_concluded);
-    let mut uploads = overlapping.filter(|_| !has_plan).map(|version| version.spec.keep.clone()).unwrap_or_default();
+    let mut uploads = match overlapping {
+        Some(version) if !has_plan => version.spec.keep.clone(),
+        Some(_) | None => Vec::new(),
+    };
     if draft.state.supports(Feature::DeclaredUploads) {
         uploads.extend_from_slice(&draft.request.options.uploads);
     }

@@ -111,7 +111,7 @@ struct Shape {
     versions: [&'static str; 2],
     /// The Python program that writes its lock file.
     locker: Option<&'static str>,
-    /// What the output says about a build after an edit of the server.
+    /// The message about a reused build that must appear after an edit of the server.
     reused: Option<&'static str>,
 }
 
