@@ -112,6 +112,7 @@ impl PmOutput {
         let output = command
             .args(arguments)
             .env("XDG_CONFIG_HOME", config_home)
+            .env("XDG_CACHE_HOME", config_home.with_file_name("user-cache"))
             .env_remove("PM_URL")
             .env_remove("PM_TOKEN")
             .env_remove("PM_WORKSPACE")

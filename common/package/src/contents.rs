@@ -8,6 +8,7 @@ use std::io::{Read as _, Write as _};
 use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::ffi::OsStringExt as _;
 use std::path::{Path, PathBuf};
+use std::time::SystemTime;
 use std::{fs, io};
 
 use rustix::fs::{AtFlags, CWD, Dir, FileType, Mode, OFlags, Stat, openat, readlinkat, statat};
@@ -18,6 +19,7 @@ use super::left_out::{Reason, SkippedFile};
 use super::limits::Limits;
 use super::macos;
 use super::rules::{Rules, Verdict};
+use super::stamp::{self, Stamp};
 
 /// Names that are never packed, at any depth: version control, and the command line's own files.
 pub const EXCLUDED_NAMES: &[&str] = &[".git", ".hg", ".svn", ".paasmaker"];
@@ -51,6 +53,10 @@ pub struct Contents {
     pub(super) origin: Origin,
     /// True to pack a source with its exact modes, which a Dockerfile copies into its image.
     pub keeps_modes: bool,
+    /// When the commands of a build began. The next build will probably write the same files as they did.
+    pub build_start: Option<SystemTime>,
+    /// When the listing began.
+    pub(super) listed: SystemTime,
     pub(super) entries: Vec<Entry>,
     pub(super) skipped: Vec<SkippedFile>,
     pub(super) largest: Vec<LargeFile>,
@@ -68,7 +74,7 @@ pub struct Exemptions {
 }
 
 /// The origin of a directory.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Hash, PartialEq, Eq)]
 pub(super) enum Origin {
     /// A user's source: equal content gives the same package, whenever and wherever it was checked out.
     Source,
@@ -89,7 +95,7 @@ pub(super) struct Entry {
 #[derive(Debug)]
 pub(super) enum EntryKind {
     Directory { mode: u32, modified: i64, entries: Vec<Entry> },
-    File { size: u64 },
+    File { size: u64, modified: SystemTime, stamp: Stamp },
     Link { modified: i64, target: CString },
 }
 
@@ -240,6 +246,7 @@ impl Contents {
             entry_counts: BTreeMap::new(),
         };
 
+        let listed = SystemTime::now();
         let root =
             open_directory(CWD, directory, OFlags::empty()).map_err(|errno| walk.read_error(Path::new(""), errno))?;
         let entries = walk.list(&root, Path::new(""))?;
@@ -251,6 +258,8 @@ impl Contents {
             directory: directory.to_owned(),
             origin,
             keeps_modes: false,
+            build_start: None,
+            listed,
             entries,
             skipped: walk.skipped,
             hidden: walk.hidden,
@@ -431,7 +440,7 @@ impl Walk<'_> {
             self.largest.push(LargeFile { bytes: size, path: relative.to_owned() });
             self.largest.sort_by(|a, b| b.cmp(a));
         }
-        Ok(EntryKind::File { size })
+        Ok(EntryKind::File { size, modified: stamp::modified(stat), stamp: Stamp::of(stat) })
     }
 
     /// Counts an entry. Bytes are still counted above their limit, so that the error can name the largest files. The

@@ -119,7 +119,7 @@ impl Search<'_> {
         let earlier_hints = self.hints.len();
         let mut sum = match &entry.kind {
             EntryKind::Directory { entries, .. } => self.visit_directory(entries, relative, is_ignored),
-            EntryKind::File { size } => Totals { files: 1, bytes: *size, is_tracked: !is_ignored },
+            EntryKind::File { size, .. } => Totals { files: 1, bytes: *size, is_tracked: !is_ignored },
             EntryKind::Link { .. } => Totals { files: 1, bytes: 0, is_tracked: !is_ignored },
         };
 

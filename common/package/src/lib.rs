@@ -6,7 +6,8 @@
 //! nothing behind. [`copy_tree`] creates an instance's own writable copy of an unpacked package.
 //!
 //! A large directory is packed in parts, which `split` chooses so that a changed file changes only its own part. A node
-//! calls [`extract`] once for each part, and [`assemble`] for each release, which only links the extracted files.
+//! calls [`extract`] once for each part, and [`assemble`] for each release, which only links the extracted files. A
+//! build needs copies, so it calls [`update`] on the tree of the previous build.
 //!
 //! Symbolic links are packed and unpacked unchanged, wherever they lead. Applications may follow them, but nothing
 //! here ever does.
@@ -28,6 +29,7 @@ mod parts;
 mod rules;
 mod sensitive;
 mod split;
+mod stamp;
 #[cfg(target_os = "linux")]
 mod unpack;
 
@@ -44,8 +46,9 @@ pub use limits::Limits;
 pub use pack::{IMAGES_DIRECTORY, Packed};
 pub use parts::{KnownParts, PackedParts};
 pub use sensitive::SensitiveContent;
+pub use stamp::TICK_MAX;
 #[cfg(target_os = "linux")]
 pub use unpack::{
-    ArchiveKind, Assembly, ImageTree, Owners, Sharing, UnpackError, UnpackSummary, assemble, copy_extracted, extract,
-    unpack,
+    ArchiveKind, Assembly, ImageTree, Owners, Sharing, TreeRecord, UnpackError, UnpackSummary, UpdatedTree, UsedTree,
+    assemble, copy_extracted, extract, trim, unpack, update,
 };

@@ -22,7 +22,7 @@ use xxhash_rust::xxh3::Xxh3Default;
 use super::contents::{BLOCK_BYTES, Contents, Entry, EntryKind, Origin, is_gone, open_directory, padded, read_error};
 use super::error::PackError;
 use super::left_out::{Reason, SkippedFile};
-use super::split::PartRange;
+use super::split::{PartRange, is_compiled_python};
 
 /// The directory of a built package with its images.
 pub const IMAGES_DIRECTORY: &str = ".pm-images";
@@ -467,7 +467,7 @@ fn leave_out_irrelevant(header: &mut Header, path: &Path) {
     if path.starts_with(IMAGES_DIRECTORY) {
         header.set_mode(0o644);
         header.set_mtime(IRRELEVANT_TIME);
-    } else if path.parent().is_some_and(|parent| parent.ends_with("__pycache__")) {
+    } else if is_compiled_python(path) {
         header.set_mtime(IRRELEVANT_TIME);
     }
 }

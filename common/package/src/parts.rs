@@ -1,7 +1,11 @@
 //! Packs a directory in parts, without compressing the parts that an earlier package had.
+//!
+//! A part is recognized by the stamps of its files, or else by reading them. Sizes and times alone would not reveal all
+//! changes, because some package managers give all files the same time.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
+use std::hash::Hash as _;
 use std::iter::{self, Enumerate};
 use std::num::NonZero;
 use std::panic::resume_unwind;
@@ -9,23 +13,51 @@ use std::path::Path;
 use std::slice::Iter;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
-use std::{fs, thread};
+use std::{fs, mem, thread};
 
 use common::assignment::PackageReference;
 use common::parts::PartList;
+use serde::{Deserialize, Serialize};
+use xxhash_rust::xxh3::Xxh3Default;
 
-use super::contents::Contents;
+use super::contents::{Contents, Entry, EntryKind};
 use super::error::PackError;
 use super::left_out::SkippedFile;
 use super::pack::{ArchiveRequest, WrittenArchive};
-use super::split::{PartRange, split};
+use super::split::{AddedBorders, PartRange, split};
 
 /// The most parts that are packed at once. A node's other cores are left to its applications.
 const THREADS_MAX: usize = 4;
 
-/// Parts by their fingerprints. A fingerprint covers every byte of the uncompressed archive, because sizes and times do
-/// not reveal all changes: some package managers give all files the same time.
-pub type KnownParts = BTreeMap<String, PackageReference>;
+/// The parts of an earlier package.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct KnownParts {
+    parts: Vec<KnownPart>,
+    borders: AddedBorders,
+}
+
+impl KnownParts {
+    /// The list of the package that had these parts.
+    pub fn list(&self) -> PartList {
+        PartList { parts: self.parts.iter().map(|part| part.reference.clone()).collect() }
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct KnownPart {
+    reference: PackageReference,
+    /// A hash of the uncompressed archive.
+    fingerprint: String,
+    /// A hash of the entries and their stamps; none if a file had just been changed.
+    listing: Option<String>,
+}
+
+/// A part that has been packed or recognized.
+struct FinishedPart {
+    known: KnownPart,
+    left_out: Vec<SkippedFile>,
+}
 
 /// The result of packing a directory in parts.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -41,7 +73,7 @@ pub struct PackedParts {
 impl Contents {
     /// True if the package is large enough for several parts.
     pub fn has_parts(&self) -> bool {
-        split(&self.entries).len() > 1
+        split(&self.entries, None, &AddedBorders::new()).0.len() > 1
     }
 
     /// Writes the parts that are not `known` to the existing `directory`, each named after its digest. Calls `progress`
@@ -55,7 +87,7 @@ impl Contents {
         known: &KnownParts,
         progress: &(dyn Fn(u64) + Sync),
     ) -> Result<PackedParts, PackError> {
-        let ranges = split(&self.entries);
+        let (ranges, borders) = split(&self.entries, self.build_start, &known.borders);
         let work = SharedWork {
             contents: self,
             directory,
@@ -71,22 +103,50 @@ impl Contents {
             let threads: Vec<_> = (0..thread_count).map(|_| scope.spawn(|| work.pack_waiting_parts())).collect();
             threads.into_iter().map(|thread| thread.join().unwrap_or_else(|panic| resume_unwind(panic))).collect()
         });
-        let mut archives = BTreeMap::new();
+        let mut parts = BTreeMap::new();
         for result in results {
-            archives.extend(result?);
+            parts.extend(result?);
         }
 
-        let mut packed = PackedParts {
-            list: PartList { parts: Vec::new() },
-            known: KnownParts::new(),
-            left_out: self.skipped.clone(),
-        };
-        for archive in archives.into_values() {
-            packed.known.insert(archive.fingerprint, archive.reference.clone());
-            packed.list.parts.push(archive.reference);
-            packed.left_out.extend(archive.left_out);
+        let mut known = KnownParts { parts: Vec::new(), borders };
+        let mut left_out = self.skipped.clone();
+        for part in parts.into_values() {
+            known.parts.push(part.known);
+            left_out.extend(part.left_out);
         }
-        Ok(packed)
+        Ok(PackedParts { list: known.list(), known, left_out })
+    }
+
+    /// A hash of everything that decides the archive of a part. None if a stamp is not reliable yet.
+    fn hash_listing(&self, range: &PartRange) -> Option<String> {
+        let mut hasher = Xxh3Default::new();
+        (env!("CARGO_PKG_VERSION"), self.origin, self.keeps_modes).hash(&mut hasher);
+        self.hash_entries(range, Path::new(""), &self.entries, &mut hasher)?;
+        Some(format!("{:032x}", hasher.digest128()))
+    }
+
+    fn hash_entries(
+        &self,
+        range: &PartRange,
+        parent: &Path,
+        entries: &[Entry],
+        hasher: &mut Xxh3Default,
+    ) -> Option<()> {
+        for entry in range.select(parent, entries) {
+            let path = parent.join(&entry.name);
+            (path.as_os_str(), mem::discriminant(&entry.kind)).hash(hasher);
+
+            match &entry.kind {
+                EntryKind::Directory { mode, entries, .. } => {
+                    (mode, range.continues(&path)).hash(hasher);
+                    self.hash_entries(range, &path, entries, hasher)?;
+                }
+                EntryKind::File { stamp, .. } if stamp.reliable_from > self.listed => return None,
+                EntryKind::File { stamp, .. } => stamp.hash.hash(hasher),
+                EntryKind::Link { target, .. } => target.hash(hasher),
+            }
+        }
+        Some(())
     }
 }
 
@@ -106,7 +166,7 @@ struct SharedWork<'a> {
 
 impl<'a> SharedWork<'a> {
     /// Packs parts until none is left, and returns them by their numbers.
-    fn pack_waiting_parts(&self) -> Result<BTreeMap<usize, WrittenArchive>, PackError> {
+    fn pack_waiting_parts(&self) -> Result<BTreeMap<usize, FinishedPart>, PackError> {
         let archives: Result<_, _> = iter::from_fn(|| self.take_part())
             .map(|(number, range)| Ok((number, self.pack_part(number, range)?)))
             .collect();
@@ -122,7 +182,7 @@ impl<'a> SharedWork<'a> {
         self.waiting.lock().unwrap_or_else(PoisonError::into_inner).next()
     }
 
-    fn pack_part(&self, number: usize, range: &PartRange) -> Result<WrittenArchive, PackError> {
+    fn pack_part(&self, number: usize, range: &PartRange) -> Result<FinishedPart, PackError> {
         // A changed part is read twice, but counts once.
         let reported = Cell::new(0);
         let progress = |bytes: u64| {
@@ -138,26 +198,36 @@ impl<'a> SharedWork<'a> {
             progress: &progress,
         };
 
-        let archive = match self.find_known(&request) {
-            Some(archive) => archive,
+        let listing = self.contents.hash_listing(range);
+        let WrittenArchive { reference, fingerprint, left_out } = match self.find_known(&request, listing.as_ref()) {
+            Some(KnownPart { reference, fingerprint, .. }) => {
+                WrittenArchive { reference: reference.clone(), fingerprint: fingerprint.clone(), left_out: Vec::new() }
+            }
             None => self.write(&request)?,
         };
 
-        let size = archive.reference.size;
+        let size = reference.size;
         if self.compressed_bytes.fetch_add(size, Ordering::Relaxed) + size > limit {
             return Err(self.contents.too_large());
         }
-        Ok(archive)
+
+        let listing = if left_out.is_empty() { listing } else { None };
+        Ok(FinishedPart { known: KnownPart { reference, fingerprint, listing }, left_out })
     }
 
-    fn find_known(&self, request: &ArchiveRequest<'_>) -> Option<WrittenArchive> {
-        if self.known.is_empty() {
+    fn find_known(&self, request: &ArchiveRequest<'_>, listing: Option<&String>) -> Option<&'a KnownPart> {
+        let parts = &self.known.parts;
+        if parts.is_empty() {
             return None;
+        }
+        if listing.is_some()
+            && let Some(part) = parts.iter().find(|part| part.listing.as_ref() == listing)
+        {
+            return Some(part);
         }
 
         let fingerprint = self.contents.fingerprint_archive(request)?;
-        let reference = self.known.get(&fingerprint)?.clone();
-        Some(WrittenArchive { reference, fingerprint, left_out: Vec::new() })
+        parts.iter().find(|part| part.fingerprint == fingerprint)
     }
 
     fn write(&self, request: &ArchiveRequest<'_>) -> Result<WrittenArchive, PackError> {

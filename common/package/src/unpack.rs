@@ -4,14 +4,16 @@
 //! doubtful is an error: an archive that two programs could read differently is refused.
 //!
 //! Parts take a detour, so that each is read only once: `extracted` stores their entries and files, and `assembly`
-//! passes those to `layout`, with the same checks.
+//! passes those to `layout`, with the same checks. `update` does that for a tree that has most of the files already.
 
 mod archive;
 mod assembly;
 mod extracted;
 mod layer;
 mod layout;
+mod prune;
 mod stream;
+mod update;
 
 use std::fs;
 use std::io::{self, Read};
@@ -24,6 +26,7 @@ pub use extracted::{ArchiveKind, copy_extracted, extract};
 use host::remove_if_present;
 pub use layer::{ImageTree, Owners};
 use layout::Layout;
+pub use update::{TreeRecord, UpdatedTree, UsedTree, trim, update};
 
 use super::limits::Limits;
 

@@ -1,8 +1,8 @@
 //! Builds: the `prepare` commands turn a source into a package.
 //!
 //! ```text
-//! fetch ─► copy ─► tools ─► apt ─► commands ─► images ─► pack ─► upload ─► Succeeded
-//!                                     └─ output ─► job log
+//! fetch ─► source ─► tools ─► apt ─► commands ─► images ─► pack ─► upload ─► Succeeded
+//!                                       └─ output ─► job log
 //! ```
 //! A build has its own directory, which is removed when it ends. Repeating a build is harmless, so a heart that
 //! restarts starts its builds over. A build reports its state with [`Event::BuildChanged`], and never touches an
@@ -20,9 +20,12 @@ mod output;
 mod packing;
 mod pull;
 mod release;
+mod source;
 mod tools;
 mod virtual_environments;
 mod workspace;
+
+use std::time::SystemTime;
 
 use common::application::{Program, ShellScript};
 use common::assignment::{AssignedBuild, BuildState, PackageReference};
@@ -49,6 +52,7 @@ use crate::process::script::{EXECUTE, Scripts, check_and_lists};
 use crate::process::shim::Secrets;
 use crate::runtimes::{self, NodeRuntime};
 use output::Forwarder;
+use packing::BuildResult;
 
 /// True if the build has ended.
 pub(crate) const fn is_final(state: &BuildState) -> bool {
@@ -126,6 +130,7 @@ impl Shared {
         cancelled: &CancellationToken,
     ) -> Result<PackageReference, Failure> {
         self.lay_out_job(assigned, directory, cancelled).await?;
+        let started = SystemTime::now();
         if assigned.is_clean {
             let cache = self.cache(assigned.subject.application_id, None)?;
             blocking(move || cache.clear()).await?;
@@ -153,7 +158,8 @@ impl Shared {
             blocking(move || virtual_environments::make_relocatable(&code)).await?;
         }
 
-        Box::pin(self.store_result(assigned, directory, log_length, cancelled)).await
+        let result = BuildResult { directory, started, log_length };
+        Box::pin(self.store_result(assigned, result, cancelled)).await
     }
 
     /// Adds a line to a job's log, which has `length` bytes. Not retried, because the line is not important enough.

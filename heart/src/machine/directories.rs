@@ -12,7 +12,7 @@
 //! <data>/fences/{roles,status.json,lock,leases/<application>}
 //! <data>/house, house.json, trial, projects
 //! <data>/builds/<job>/{code,run,log,tmp}; release commands have `tree` and `layer` like an instance
-//! <data>/cache/<application>, <data>/layers/<application>/<digest>
+//! <data>/cache/<application>, <data>/layers/<application>/<digest>, <data>/sources/<application>
 //! <data>/logs/<application>/<instance>, <data>/sessions/<application>/<digest of the type's name>
 //! <data>/assets/<application>/<digest of the package and the type's name>
 //! <data>/locales/<time of the compiler>/<locale>
@@ -200,13 +200,23 @@ impl Directories {
         self.all_layers().join(application.to_string())
     }
 
+    /// The files of the application's last build, from which the next one gets its source.
+    pub(crate) fn last_source(&self, application: ApplicationId) -> PathBuf {
+        self.last_sources().join(application.to_string())
+    }
+
+    /// The files of the last builds of all applications.
+    pub(crate) fn last_sources(&self) -> PathBuf {
+        self.root.join("sources")
+    }
+
     /// The directories that share the budget for caches. Each has a directory for each application.
-    pub(crate) fn cache_stores(&self) -> [PathBuf; 2] {
-        [self.caches(), self.all_layers()]
+    pub(crate) fn cache_stores(&self) -> [PathBuf; 3] {
+        [self.caches(), self.all_layers(), self.last_sources()]
     }
 
     /// The application's directories in the [stores](Self::cache_stores).
-    pub(crate) fn caches_of(&self, application: ApplicationId) -> [PathBuf; 2] {
+    pub(crate) fn caches_of(&self, application: ApplicationId) -> [PathBuf; 3] {
         self.cache_stores().map(|store| store.join(application.to_string()))
     }
 

@@ -42,6 +42,8 @@ use crate::crash_point::{Crash, CrashPoint};
 use crate::failure::{failure, failure_of};
 use crate::machine::directories::Directories;
 use crate::machine::disk_space::DiskSpace;
+use crate::machine::disk_usage::entries;
+use crate::machine::removal::move_aside;
 
 pub(crate) use cache::PackageMetadata;
 pub(crate) use release::ReleaseFiles;
@@ -288,6 +290,7 @@ impl Packages {
     fn drop_caches(&self, space: &DiskSpace, needed: u64) {
         if space.check(needed).is_err() {
             self.evict_or_warn();
+            self.remove_last_sources();
             layers::prune(&self.directories.all_layers(), needed.saturating_sub(space.available()));
         }
     }
@@ -296,6 +299,18 @@ impl Packages {
     /// Blocks.
     pub(crate) fn make_room(&self, directory: &Path, needed: u64) -> Result<(), Failure> {
         self.free_space(&self.disk_space(directory)?, needed)
+    }
+
+    /// A build takes its application's files out of this store, so none of them are in use.
+    fn remove_last_sources(&self) {
+        let stored = entries(&self.directories.last_sources()).flat_map(|(_, directory)| entries(&directory));
+        for (_, path) in Vec::from_iter(stored) {
+            // It is moved first, so that no build can take it while it is being removed.
+            let removed = move_aside(&path).and_then(|trash| trash.as_deref().map_or(Ok(()), remove_if_present));
+            if let Err(error) = removed {
+                tracing::warn!(%error, "could not remove the directory of an earlier build");
+            }
+        }
     }
 
     fn evict_or_warn(&self) {

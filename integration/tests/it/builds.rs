@@ -1,5 +1,6 @@
 //! Building again, without the cache, and with a language that no node has.
 
+mod large_sources;
 mod observed;
 mod random_changes;
 

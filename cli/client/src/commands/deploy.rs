@@ -11,6 +11,7 @@ mod job;
 mod needs;
 mod output;
 mod package;
+mod part_record;
 mod pins;
 mod plan;
 mod plan_changes;
@@ -67,6 +68,8 @@ pub struct Deployment {
     pub(crate) base_commit: Option<String>,
     /// The condition under which the deployment is skipped.
     pub(crate) skip_condition: Skip,
+    /// True if the directory is the user's own, so that it will probably be deployed again.
+    pub(crate) is_local: bool,
 }
 
 /// A condition under which a deployment is skipped, because it would change nothing.
@@ -160,12 +163,13 @@ impl Deployment {
         {
             rehearsal::wait_for_running(connection, plan.application(), before.id, &plan.action).await?;
         }
-        let package = Package::pack(connection, &self.arguments.directory, &plan.manifest, &plan.action).await?;
+        let package = Package::pack(connection, self, &plan.manifest, &plan.action).await?;
 
         // Sending also uploads the package, unless the cluster already has it.
         let request = plan.request(connection, self, &package);
         let start = DeploymentStarter { connection, deployment: self, plan: &plan, package: &package };
         let started_job = start.confirm_and_send(request).await?;
+        package.record_parts();
 
         let started_deployment =
             StartedDeployment { application: plan.application(), started: &started_job, before: plan.before.as_ref() };

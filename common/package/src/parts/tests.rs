@@ -1,8 +1,11 @@
 //! Packing in parts, and making trees of them.
 
+mod updates;
+
 use std::fs::{File, Permissions};
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, symlink};
 use std::path::PathBuf;
+use std::process::Command;
 use std::time::{Duration, SystemTime};
 
 use tempfile::TempDir;
@@ -35,9 +38,26 @@ impl Project {
 
     /// Packs the project to an empty directory.
     fn pack(&self, known: &KnownParts) -> PackedParts {
+        self.pack_contents(&self.list(), known).0
+    }
+
+    /// Lists the project when all of its stamps are reliable.
+    fn list(&self) -> Contents {
+        wait_until(SystemTime::now() + Duration::from_millis(50));
+        Contents::from_build(&self.path("code")).unwrap()
+    }
+
+    /// Also returns the number of bytes that were read.
+    fn pack_contents(&self, contents: &Contents, known: &KnownParts) -> (PackedParts, u64) {
         host::remove_if_present(&self.path("archives")).unwrap();
         fs::create_dir(self.path("archives")).unwrap();
-        Contents::from_build(&self.path("code")).unwrap().pack_parts(&self.path("archives"), known, &|_| {}).unwrap()
+        let read_bytes = AtomicU64::new(0);
+        let progress = |bytes| {
+            read_bytes.fetch_max(bytes, Ordering::Relaxed);
+        };
+
+        let packed = contents.pack_parts(&self.path("archives"), known, &progress).unwrap();
+        (packed, read_bytes.into_inner())
     }
 
     /// Extracts the new parts, and makes a tree of all.
@@ -54,6 +74,17 @@ impl Project {
             extract(archive, &directory, ArchiveKind::Part { owner: None, time: None }, &Limits::default()).unwrap();
         }
         directory
+    }
+}
+
+fn run(directory: &Path, script: &str) {
+    let status = Command::new("sh").args(["-ec", script]).current_dir(directory).status().unwrap();
+    assert!(status.success(), "{script}");
+}
+
+fn wait_until(time: SystemTime) {
+    while let Ok(remaining) = time.duration_since(SystemTime::now()) {
+        thread::park_timeout(remaining);
     }
 }
 
@@ -86,7 +117,7 @@ fn parts_give_the_same_tree_as_one_archive() {
     Contents::from_build(&project.path("code")).unwrap().pack(&project.path("whole"), &|_| {}).unwrap();
     unpack(File::open(project.path("whole")).unwrap(), &project.path("expected"), &Limits::default()).unwrap();
 
-    let parts = project.pack(&KnownParts::new()).list.parts;
+    let parts = project.pack(&KnownParts::default()).list.parts;
 
     assert!(parts.len() >= 4, "{parts:?}");
     let expected = describe(&project.path("expected"), Path::new(""));
@@ -99,7 +130,7 @@ fn parts_give_the_same_tree_as_one_archive() {
 #[test]
 fn change_that_keeps_the_size_and_the_time_of_a_file_packs_only_its_part() {
     let project = Project::new();
-    let before = project.pack(&KnownParts::new());
+    let before = project.pack(&KnownParts::default());
     let old_tree = project.assemble(&before.list.parts, "old", Sharing::Link).unwrap();
 
     let edited = project.path("code").join(EDITED);
@@ -116,13 +147,51 @@ fn change_that_keeps_the_size_and_the_time_of_a_file_packs_only_its_part() {
     assert!(fs::read_to_string(old_tree.join(EDITED)).unwrap().starts_with("0340"));
     let inode = |tree: &Path| tree.join("node_modules/7/7").metadata().unwrap().ino();
     assert_eq!(inode(&old_tree), inode(&new_tree));
-    assert_eq!(after, project.pack(&KnownParts::new()));
+    assert_eq!(after.list, project.pack(&KnownParts::default()).list);
+}
+
+#[test]
+fn files_with_unchanged_stamps_are_not_read_again() {
+    let project = Project::new();
+    let before = project.pack(&KnownParts::default());
+
+    let (after, read_bytes) = project.pack_contents(&project.list(), &before.known);
+
+    assert_eq!(read_bytes, 0);
+    assert_eq!(after, before);
+}
+
+#[test]
+fn file_that_was_changed_just_before_its_listing_is_read_again() {
+    let project = Project::new();
+    let mut early = project.list();
+    early.listed = project.path("code").join(EDITED).metadata().unwrap().modified().unwrap();
+    let (before, _) = project.pack_contents(&early, &KnownParts::default());
+
+    let (after, read_bytes) = project.pack_contents(&project.list(), &before.known);
+
+    assert!(read_bytes > 0);
+    assert_eq!(after.list, before.list);
+}
+
+#[test]
+fn changes_that_touch_no_file_are_packed() {
+    let project = Project::new();
+    let mut known = project.pack(&KnownParts::default()).known;
+
+    for change in ["chmod 700 src/2", "mv src/2 src/2b", "mkdir src/3/empty", "rm src/4/4", "ln -sfn other link"] {
+        run(&project.path("code"), change);
+        let packed = project.pack(&known);
+
+        assert_eq!(packed.list, project.pack(&KnownParts::default()).list, "after `{change}`");
+        known = packed.known;
+    }
 }
 
 #[test]
 fn writing_to_a_copied_tree_changes_no_other_tree() {
     let project = Project::new();
-    let parts = project.pack(&KnownParts::new()).list.parts;
+    let parts = project.pack(&KnownParts::default()).list.parts;
     let copied = project.assemble(&parts, "copied", Sharing::Copy).unwrap();
 
     fs::write(copied.join(EDITED), "overwritten").unwrap();
@@ -136,12 +205,12 @@ fn part_cannot_write_through_a_link_of_another_part_or_repeat_its_paths() {
     let project = Project(tempfile::tempdir().unwrap());
     fs::create_dir_all(project.path("code/up")).unwrap();
     fs::write(project.path("code/up/escaped"), "text").unwrap();
-    let with_file = project.pack(&KnownParts::new()).list.parts.remove(0);
+    let with_file = project.pack(&KnownParts::default()).list.parts.remove(0);
     project.extract(&with_file);
 
     fs::remove_dir_all(project.path("code/up")).unwrap();
     symlink("..", project.path("code/up")).unwrap();
-    let with_link = project.pack(&KnownParts::new()).list.parts.remove(0);
+    let with_link = project.pack(&KnownParts::default()).list.parts.remove(0);
 
     for parts in [[with_link, with_file.clone()], [with_file.clone(), with_file]] {
         let error = project.assemble(&parts, "tree", Sharing::Link).unwrap_err();

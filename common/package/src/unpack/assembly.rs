@@ -36,6 +36,23 @@ pub struct Assembly<'a> {
     pub sharing: Sharing,
 }
 
+impl Assembly<'_> {
+    pub(super) fn for_each_entry(
+        &self,
+        mut visit: impl FnMut(&Entry, &Extracted) -> Result<(), UnpackError>,
+    ) -> Result<(), UnpackError> {
+        for part in self.parts {
+            let mut extracted = Extracted::open(part)?;
+            while let Some(entry) = extracted.next_entry()? {
+                if entry.path.starts_with(self.prefix.as_bytes()) {
+                    visit(&entry, &extracted)?;
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
 /// Creates the directory `destination` with the entries of all parts. The limits apply to all parts together.
 ///
 /// # Errors
@@ -43,19 +60,17 @@ pub struct Assembly<'a> {
 pub fn assemble(assembly: &Assembly<'_>, destination: &Path, limits: &Limits) -> Result<UnpackSummary, UnpackError> {
     create_or_remove(destination, || {
         let mut layout = Layout::new(destination, limits, assembly.owner)?;
-        for part in assembly.parts {
-            let mut extracted = Extracted::open(part)?;
-            while let Some(entry) = extracted.next_entry()? {
-                if entry.path.starts_with(assembly.prefix.as_bytes()) {
-                    add(&mut layout, &entry, &extracted, assembly)?;
-                }
-            }
-        }
+        assembly.for_each_entry(|entry, extracted| add(&mut layout, entry, extracted, assembly))?;
         layout.finish()
     })
 }
 
-fn add(layout: &mut Layout, entry: &Entry, extracted: &Extracted, assembly: &Assembly<'_>) -> Result<(), UnpackError> {
+pub(super) fn add(
+    layout: &mut Layout,
+    entry: &Entry,
+    extracted: &Extracted,
+    assembly: &Assembly<'_>,
+) -> Result<(), UnpackError> {
     let path = &entry.path;
     let metadata = entry.metadata.or_modified(assembly.deployed);
 
@@ -69,11 +84,7 @@ fn add(layout: &mut Layout, entry: &Entry, extracted: &Extracted, assembly: &Ass
             if may_link && layout.link_file(path, *size, extracted)? {
                 return Ok(());
             }
-
-            let file = layout.add_file(path, metadata, *size)?;
-            extracted
-                .copy_file(&file, metadata.modified())
-                .map_err(|source| UnpackError::write(layout.disk_path(path), source))
+            layout.copy_file(path, metadata, *size, extracted).map(drop)
         }
         EntryKind::SymbolicLink { target } => layout.add_symbolic_link(path, target),
         EntryKind::HardLink { target } => layout.add_hard_link(path, target),

@@ -202,6 +202,11 @@ impl Extracted {
         read_entry(&mut self.index).map(Some).map_err(unreadable)
     }
 
+    /// Identifies the current entry among those of all archives.
+    pub(super) fn position(&self) -> (&Path, u64) {
+        (&self.path, self.number)
+    }
+
     /// Creates a hard link to the file of the current entry.
     pub(super) fn link_file(&self, parent: impl AsFd, name: &[u8]) -> rustix::io::Result<()> {
         linkat(&self.directory, self.number.to_string(), parent, name, AtFlags::empty())

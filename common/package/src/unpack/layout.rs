@@ -17,6 +17,7 @@ use rustix::fs::{
     AtFlags, CWD, Gid, Mode, OFlags, ResolveFlags, Uid, chownat, fchmod, fstat, linkat, mkdirat, openat, openat2,
     symlinkat,
 };
+use rustix::io::Errno;
 use rustix::path::Arg;
 
 use super::extracted::Extracted;
@@ -54,6 +55,8 @@ pub(super) struct Layout {
     root: OwnedFd,
     /// True if the umask does not change the mode of new directories.
     is_mode_kept: bool,
+    /// True if directories of the archive may exist already.
+    may_have_directories: bool,
     limits: Limits,
     /// The user and group of everything that is created; none for those of this process.
     owner: Option<u32>,
@@ -85,6 +88,7 @@ impl Layout {
             destination: destination.to_owned(),
             root,
             is_mode_kept,
+            may_have_directories: false,
             limits: *limits,
             owner,
             nodes: BTreeMap::new(),
@@ -92,6 +96,12 @@ impl Layout {
             summary: UnpackSummary::default(),
             last_parent: None,
         })
+    }
+
+    /// For a destination that already has some directories and files of the archive, and nothing else.
+    pub(super) fn over_existing(destination: &Path, limits: &Limits, owner: Option<u32>) -> Result<Self, UnpackError> {
+        // The mode of an old directory says nothing about the umask.
+        Ok(Self { may_have_directories: true, is_mode_kept: false, ..Self::new(destination, limits, owner)? })
     }
 
     /// Sets the modes and times of the directories, the innermost first. All of them have been filled by now, so
@@ -199,6 +209,32 @@ impl Layout {
             self.record_file(&resolved, size, total_bytes);
         }
         Ok(is_linked)
+    }
+
+    /// Creates a copy of the current file of an extracted archive, and returns it.
+    pub(super) fn copy_file(
+        &mut self,
+        path: &[u8],
+        metadata: EntryMetadata,
+        size: u64,
+        original: &Extracted,
+    ) -> Result<File, UnpackError> {
+        let file = self.add_file(path, metadata, size)?;
+        original
+            .copy_file(&file, metadata.modified())
+            .map_err(|source| UnpackError::write(self.disk_path(path), source))?;
+        Ok(file)
+    }
+
+    /// Checks and counts a file that the destination already has.
+    pub(super) fn keep_file(&mut self, path: &[u8], size: u64) -> Result<(), UnpackError> {
+        let components = self.split_path(path)?;
+        let resolved = self.resolve_new(path, &components)?;
+        self.count_entry()?;
+        let total_bytes = self.count_bytes(size)?;
+
+        self.record_file(&resolved, size, total_bytes);
+        Ok(())
     }
 
     fn record_file(&mut self, path: &CheckedPath<'_>, size: u64, total_bytes: u64) {
@@ -330,9 +366,11 @@ impl Layout {
 
         let components = self.split_path(path)?;
         let is_mode_kept = self.is_mode_kept;
+        let may_exist = self.may_have_directories;
         let owner = self.owner;
         let parent = self.open_parent(path, resolved.parent, &components)?;
         mkdirat(parent, resolved.name, DIRECTORY_MODE)
+            .or_else(|errno| if may_exist && errno == Errno::EXIST { Ok(()) } else { Err(errno) })
             .and_then(|()| {
                 if is_mode_kept { Ok(()) } else { fchmod(open_directory(parent, resolved.name)?, DIRECTORY_MODE) }
             })

@@ -1,11 +1,12 @@
 //! Lays out the files in which the commands of a job run.
 //!
-//! A build gets a copy of its source, because its result is packed from there. Release commands and one-off commands get
-//! what an instance gets: the shared tree of their release, with a layer for their changes.
+//! A build gets files of its own, because its result is packed from there. Release commands and one-off commands get what
+//! an instance gets: the shared tree of their release, with a layer for their changes.
 
 use std::fs;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::SystemTime;
 
 use common::application::RuntimeSpec;
 use common::assignment::AssignedBuild;
@@ -14,10 +15,11 @@ use host::remove_if_present;
 use package::Sharing;
 use tokio_util::sync::CancellationToken;
 
+use super::source::BuildSource;
 use super::{Shared, blocking};
 use crate::failure::{disk_failure, failure_of};
 use crate::machine::directories::WorkDirectory;
-use crate::packages::fetch::Release;
+use crate::packages::fetch::{Release, ReleaseFiles};
 use crate::packages::trees::TreeName;
 use crate::process::kind::ProcessKind;
 
@@ -53,6 +55,9 @@ impl Shared {
             self.trees.reserve(assigned.job, tree.clone());
         }
         let files = self.packages.ensure_release(release, cancelled).await?;
+        if is_build && image.is_none() && files.has_parts() {
+            return lay_out_source(BuildSource::of(assigned, &self.directories, directory), files).await;
+        }
 
         let planner = Arc::clone(&self.planner);
         let trees = Arc::clone(&self.trees);
@@ -69,4 +74,14 @@ impl Shared {
         });
         laying_out.await.map_err(|error| failure_of(FailureCode::Disk, &error))?
     }
+}
+
+async fn lay_out_source(source: BuildSource, files: ReleaseFiles) -> Result<(), Failure> {
+    let laying_out = host::spawn_blocking(move || source.lay_out(&files));
+    let usable_from = laying_out.await.map_err(|error| failure_of(FailureCode::Disk, &error))??;
+
+    // The limit applies if the clock has been set back since a file was copied.
+    let remaining = usable_from.duration_since(SystemTime::now()).unwrap_or_default();
+    host::delay(remaining.min(package::TICK_MAX)).await;
+    Ok(())
 }

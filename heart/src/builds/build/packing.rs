@@ -5,7 +5,7 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 use std::{fs, io};
 
 use common::assignment::{AssignedBuild, PackageReference};
@@ -23,15 +23,25 @@ use crate::records;
 /// The delay between two attempts to reach a pacemaker, in addition to the client's own retries.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
+/// A build whose commands have ended.
+#[derive(Clone, Copy)]
+pub(super) struct BuildResult<'a> {
+    pub(super) directory: &'a WorkDirectory,
+    /// When its source had been laid out.
+    pub(super) started: SystemTime,
+    /// The bytes in its log.
+    pub(super) log_length: u64,
+}
+
 impl Shared {
-    /// Returns the package of a build whose commands have ended. Its log has `log_length` bytes.
+    /// Packs and uploads the result of a build, and returns its package.
     pub(super) async fn store_result(
         &self,
         assigned: &AssignedBuild,
-        directory: &WorkDirectory,
-        log_length: u64,
+        result: BuildResult<'_>,
         cancelled: &CancellationToken,
     ) -> Result<PackageReference, Failure> {
+        let BuildResult { directory, started, log_length } = result;
         let mut contents = list(directory.code()).await?;
         let has_parts = contents.has_parts();
         if has_parts && !assigned.images.is_empty() {
@@ -41,6 +51,7 @@ impl Shared {
         }
 
         let packed = if has_parts {
+            contents.build_start = Some(started);
             self.store_parts(assigned, Arc::new(contents), directory, cancelled).await?
         } else {
             self.store_whole(contents, directory.root().join("package"), cancelled).await?
@@ -84,7 +95,7 @@ impl Shared {
 
         let mut packed = pack_parts(&contents, archives.clone(), known).await?;
         if !self.upload_parts(&packed.list, &archives, cancelled).await? {
-            packed = pack_parts(&contents, archives.clone(), KnownParts::new()).await?;
+            packed = pack_parts(&contents, archives.clone(), KnownParts::default()).await?;
             until_answered(cancelled, || self.client.upload_parts(&packed.list, &archives, &|_| {})).await?;
         }
 

@@ -28,6 +28,7 @@ use host::{remove_if_present, set_owner};
 use rustix::fs::{OFlags, renameat};
 use tokio_util::sync::CancellationToken;
 
+use super::source::BuildSource;
 use super::{Scripts, Shared, apt, blocking};
 use crate::builds::cache::SPARES;
 use crate::machine::directories::WorkDirectory;
@@ -86,6 +87,7 @@ impl Shared {
     pub(super) async fn keep_for_next_build(&self, assigned: &AssignedBuild, has_succeeded: bool) {
         let directory = self.directories.build(assigned.job);
         let cache = self.directories.cache(assigned.subject.application_id);
+        let source = BuildSource::of(assigned, &self.directories, &directory);
 
         let keeping = move || {
             let workspace = Workspace::of(&directory);
@@ -98,7 +100,8 @@ impl Shared {
                 discard(&cache.join(SPARES))?;
                 fs::rename(workspace.root.join(SPARES), cache.join(SPARES))?;
             }
-            apt::keep_layer(&directory, &cache)
+            apt::keep_layer(&directory, &cache)?;
+            source.keep()
         };
         if let Err(error) = host::blocking(keeping).await {
             tracing::warn!(job = %assigned.job, %error, "could not keep the files of a build: the next one is slower");

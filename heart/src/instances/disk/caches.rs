@@ -61,7 +61,8 @@ impl DiskGuard {
         let directories = &self.executor.directories;
         trim_bases(directories);
         for application in budget::applications_with_caches(directories) {
-            self.delete_unless_in_use(application, || Cache(directories.cache(application)).clear());
+            let caches = [directories.cache(application), directories.last_source(application)].map(Cache);
+            self.delete_unless_in_use(application, || caches.iter().try_for_each(Cache::clear));
         }
     }
 

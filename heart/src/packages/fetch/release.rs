@@ -14,7 +14,7 @@ use common::application::image::ImageSpec;
 use common::instance::Failure;
 use common::size::ByteSize;
 use host::remove_if_present;
-use package::{Assembly, IMAGES_DIRECTORY, ImageTree, Limits, Sharing, UnpackError};
+use package::{Assembly, IMAGES_DIRECTORY, ImageTree, Limits, Sharing, UnpackError, UpdatedTree, UsedTree};
 use tokio_util::sync::CancellationToken;
 
 use super::cache::METADATA_FILE;
@@ -67,6 +67,28 @@ impl Packages {
 impl ReleaseFiles {
     pub(crate) const fn release(&self) -> &Release {
         &self.release
+    }
+
+    pub(crate) const fn has_parts(&self) -> bool {
+        !self.parts.is_empty()
+    }
+
+    /// True if a copy of the package fits into this directory, without removing anything.
+    pub(crate) fn has_room_for_copy(&self, directory: &Path) -> Result<bool, Failure> {
+        let space = self.packages().disk_space(directory)?;
+        Ok(space.available() >= self.bytes().map_err(|error| space.failure(&error))?)
+    }
+
+    /// Makes an existing tree a copy of a package that has parts. After a failure, the caller must remove it.
+    pub(crate) fn update(&self, tree: &UsedTree<'_>) -> Result<UpdatedTree, Failure> {
+        let packages = self.packages();
+        packages.record_owner(&self.package.digest, self.release.subject.application_id);
+        let space = packages.disk_space(tree.path.parent().expect("a tree has a name"))?;
+
+        self.with_room_for_copy(tree.path, &space, || {
+            self.with_assembly("", Sharing::Copy, |assembly| package::update(assembly, tree, &Limits::default()))
+                .map_err(|error| assembly_failure(&error, &space))
+        })
     }
 
     /// Puts the files that a process of this runtime sees at `target`, whose parent must exist: those of its image, or
@@ -136,19 +158,35 @@ impl ReleaseFiles {
 
     fn assemble(&self, prefix: &str, target: &Path, sharing: Sharing) -> Result<(), Failure> {
         let space = self.packages().disk_space(target.parent().expect("a tree has a name"))?;
-        let parts: Vec<PathBuf> = self.parts.iter().map(Lease::tree).collect();
-        let deployed = package::time_of_deployment(&self.release.subject);
-
-        let assembly = Assembly { parts: &parts, prefix, owner: self.release.owner, deployed, sharing };
-        match package::assemble(&assembly, target, &Limits::default()) {
-            Ok(_) => Ok(()),
-            Err(UnpackError::StorageFull { .. }) => Err(space.disk_full()),
-            Err(error) => Err(unpack_failure(&error)),
-        }
+        self.with_assembly(prefix, sharing, |assembly| package::assemble(assembly, target, &Limits::default()))
+            .map(drop)
+            .map_err(|error| assembly_failure(&error, &space))
     }
 
-    /// Copies the files of the package, if enough disk space is left.
+    fn with_assembly<T>(&self, prefix: &str, sharing: Sharing, work: impl FnOnce(&Assembly<'_>) -> T) -> T {
+        let parts: Vec<PathBuf> = self.parts.iter().map(Lease::tree).collect();
+        let deployed = package::time_of_deployment(&self.release.subject);
+        work(&Assembly { parts: &parts, prefix, owner: self.release.owner, deployed, sharing })
+    }
+
     fn copy_to(&self, target: &Path, space: &DiskSpace) -> Result<(), Failure> {
+        self.with_room_for_copy(target, space, || {
+            if self.has_parts() {
+                return self.assemble("", target, Sharing::Copy);
+            }
+            let deployed = package::time_of_deployment(&self.release.subject);
+            package::copy_tree(&self.package.tree(), target, deployed, self.release.owner)
+                .map_err(|error| space.failure(&error))
+        })
+    }
+
+    /// Lets `copy` write the files of the package to `target`, if enough disk space is left.
+    fn with_room_for_copy<T>(
+        &self,
+        target: &Path,
+        space: &DiskSpace,
+        copy: impl FnOnce() -> Result<T, Failure>,
+    ) -> Result<T, Failure> {
         let packages = self.packages();
         let bytes = self.bytes().map_err(|error| space.failure(&error))?;
 
@@ -158,13 +196,7 @@ impl ReleaseFiles {
         if space.available() < bytes && !shares_blocks(&sample, target.parent().expect("a copy has a name")) {
             packages.free_space(space, bytes)?;
         }
-
-        if !self.parts.is_empty() {
-            return self.assemble("", target, Sharing::Copy);
-        }
-        let deployed = package::time_of_deployment(&self.release.subject);
-        package::copy_tree(&self.package.tree(), target, deployed, self.release.owner)
-            .map_err(|error| space.failure(&error))
+        copy()
     }
 
     fn unpack_image(&self, package: &Path, image: &ImageSpec, root: &Path, sharing: Sharing) -> Result<(), Failure> {
@@ -224,5 +256,12 @@ impl ReleaseFiles {
             UnusablePackage::Disk(source) if host::is_full(&source) => UnpackError::StorageFull { path },
             UnusablePackage::Disk(source) => UnpackError::Write { path, source },
         })
+    }
+}
+
+fn assembly_failure(error: &UnpackError, space: &DiskSpace) -> Failure {
+    match error {
+        UnpackError::StorageFull { .. } => space.disk_full(),
+        error => unpack_failure(error),
     }
 }

@@ -29,6 +29,7 @@ application:
             - find src -type f -size -2 -print0 | sort -z | xargs -0r cat > bundle
             - cached --observed -- sh -c 'mkdir new; cp -R src/a packages/first/lib new; mv new copied; true'
             - bash make.sh
+            - bash patch-source.sh 2> /dev/null || true
 instances:
   - name: web
     runtime: {plugin: paasmaker.runtime.static, version: 1, parameters: {document_root: .}}
@@ -63,6 +64,15 @@ const PATCHES: [&str; 8] = [
     "mv $name $name.moved",
     "rm -r $name/lib; ln -s empty $name/lib",
     "rm $name/main; mkdir $name/main; touch $name/main/index",
+];
+/// What the last command of a build does to its source, whose unchanged files the next build gets.
+const SOURCE_PATCHES: [&str; 6] = [
+    "for file in stable/*; do time=$(stat -c %y $file); printf X 1<> $file; touch -d \"$time\" $file; done",
+    "chmod 700 stable stable/*",
+    "mv stable/first swap; mv stable/second stable/first; mv swap stable/second",
+    "rm -r stable; ln -s src stable",
+    "mkdir stable/generated; touch stable/generated/file",
+    "true",
 ];
 const PACKAGES: [&str; 3] = ["first", "second", "third"];
 
@@ -185,7 +195,10 @@ impl Project {
 
     fn change_patches(&mut self) -> Result<()> {
         let patches = PACKAGES.map(|name| format!("name={name}; {}\n", PATCHES[self.random.usize(..PATCHES.len())]));
-        self.write("patch.sh", &patches.concat())
+        self.write("patch.sh", &patches.concat())?;
+
+        let source_patch = SOURCE_PATCHES[self.random.usize(..SOURCE_PATCHES.len())];
+        self.write("patch-source.sh", source_patch)
     }
 
     async fn deploy(&self, dev: &DevProcess, name: &str) -> Result<()> {
@@ -256,6 +269,10 @@ mod gate {
         fs::write(project.root.join("manifest.yml"), MANIFEST)?;
         fs::write(project.root.join("install.sh"), INSTALL)?;
         fs::write(project.root.join("make.sh"), MAKE)?;
+        fs::create_dir(project.root.join("stable"))?;
+        for name in ["stable/first", "stable/second"] {
+            project.fill(&project.root.join(name), LARGE_BYTES)?;
+        }
         project.write("src/main", "correct")?;
         let listing = listing(".", "%U:%G");
 

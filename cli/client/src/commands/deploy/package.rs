@@ -9,11 +9,11 @@ use common::application::image::ImageSource;
 use common::application::{Program, VersionSpec};
 use common::assignment::PackageReference;
 use common::id::ApplicationName;
-use common::parts::PartList;
 use common::size::ByteSize;
-use package::{Contents, Exemptions, GitIgnored, KnownParts, PMIGNORE, PackError, Packed, SkippedFile};
+use package::{Contents, Exemptions, GitIgnored, KnownParts, PMIGNORE, PackError, Packed, PackedParts, SkippedFile};
 
-use super::refused_files;
+use super::part_record::PartRecord;
+use super::{Deployment, refused_files};
 use crate::connection::Connection;
 use crate::error::{CommandError, CommandResult, code};
 use crate::projects::dockerfile::{build_context, hidden_notice};
@@ -39,13 +39,14 @@ pub(super) struct Package {
     pub(super) notices: Vec<String>,
     pub(super) seeds: Seeds,
     archives: Archives,
+    record: Option<PartRecord>,
 }
 
 /// The files of a package.
 enum Archives {
     Whole(TemporaryFile),
-    /// The directory has a file for each part.
-    Parts(TemporaryDirectory, PartList),
+    /// The directory has a file for each part that was not known.
+    Parts(TemporaryDirectory, PackedParts),
 }
 
 impl Archives {
@@ -56,12 +57,16 @@ impl Archives {
         Ok((Self::Whole(file), packed))
     }
 
-    /// Packs a directory in parts. Blocks.
-    fn parts(contents: &Contents, progress: &(dyn Fn(u64) + Sync)) -> Result<(Self, Packed), PackError> {
+    /// Packs the parts of a directory that are not `known`. Blocks.
+    fn parts(
+        contents: &Contents,
+        known: &KnownParts,
+        progress: &(dyn Fn(u64) + Sync),
+    ) -> Result<(Self, Packed), PackError> {
         let directory = TemporaryDirectory::new().map_err(temporary_error)?;
-        let parts = contents.pack_parts(directory.path(), &KnownParts::new(), progress)?;
-        let packed = Packed { reference: parts.list.reference(), left_out: parts.left_out };
-        Ok((Self::Parts(directory, parts.list), packed))
+        let parts = contents.pack_parts(directory.path(), known, progress)?;
+        let packed = Packed { reference: parts.list.reference(), left_out: parts.left_out.clone() };
+        Ok((Self::Parts(directory, parts), packed))
     }
 }
 
@@ -73,10 +78,11 @@ impl Package {
     /// Packs a directory, and prints notices about missing files and probable mistakes.
     pub(super) async fn pack(
         connection: &Connection,
-        directory: &Path,
+        deployment: &Deployment,
         manifest: &Manifest,
         action: &str,
     ) -> CommandResult<Self> {
+        let directory = &deployment.arguments.directory;
         let progress = &connection.progress;
         progress.spin("packing");
 
@@ -99,7 +105,11 @@ impl Package {
         check_mounted(&contents, &mounted, action)?;
         let local_data = local_data_notices(&contents, directory, &manifest.checked.spec);
 
-        let pack = if contents.has_parts() { Archives::parts } else { Archives::whole };
+        let record = if deployment.is_local { PartRecord::of(directory, &connection.url) } else { None };
+        let known = match &record {
+            Some(record) if !deployment.arguments.clean => record.read_for(connection).await,
+            Some(_) | None => KnownParts::default(),
+        };
 
         progress.begin_bytes("packing", contents.bytes());
         let position = progress.position();
@@ -107,7 +117,11 @@ impl Package {
         let source = directory.to_owned();
         let types = manifest.checked.spec.instance_types.clone();
         let ((archives, packed), seeds, refused) = run_blocking(action, move || {
-            let packed = pack(&contents, &position)?;
+            let packed = if contents.has_parts() {
+                Archives::parts(&contents, &known, &position)?
+            } else {
+                Archives::whole(&contents, &position)?
+            };
             let refused = refused_files::notices(&contents, &source, &types)?;
             Ok((packed, fingerprint_seeds(&contents, seed_directories), refused))
         })
@@ -122,19 +136,21 @@ impl Package {
         notices.extend(forbidden_notices(directory, &manifest.checked.spec));
         notices.extend(git_ignored.iter().take(GIT_IGNORED_LISTED).map(ignored_notice));
         if is_recognized {
-            let changed = revision::listed_files(directory, &["--modified", "--ignored", "--exclude-standard"]);
-            for path in changed.iter().filter(|path| directory.join(path).exists()).take(GIT_IGNORED_LISTED) {
-                notices.push(format!(
-                    "{} is deployed with your changes, because git tracks it although .gitignore lists it",
-                    path.display()
-                ));
-            }
+            notices.extend(tracked_notices(directory));
         }
 
         for notice in &notices {
             progress.line(&format!("notice: {notice}"));
         }
-        Ok(Self { reference: packed.reference, notices, seeds, archives })
+        Ok(Self { reference: packed.reference, notices, seeds, archives, record })
+    }
+
+    /// Notes for the next deployment that the cluster has these parts.
+    pub(super) fn record_parts(&self) {
+        if let (Some(record), Archives::Parts(_, parts)) = (&self.record, &self.archives) {
+            // The home directory may be read-only, as in many CI jobs. The next deployment then packs all parts.
+            record.write(&parts.known).ok();
+        }
     }
 
     /// Uploads the package. Of a large package, only the changes are sent.
@@ -157,7 +173,7 @@ impl Package {
         let position = progress.position();
         let uploaded = match &self.archives {
             Archives::Whole(file) => client.upload_package(&self.reference, &file.path(), &position).await,
-            Archives::Parts(directory, list) => client.upload_parts(list, directory.path(), &position).await,
+            Archives::Parts(directory, parts) => client.upload_parts(&parts.list, directory.path(), &position).await,
         };
         uploaded.map_err(connection.failed(action))?;
         progress.clear();
@@ -269,6 +285,15 @@ fn forbidden_notices(directory: &Path, spec: &VersionSpec) -> Vec<String> {
         .flat_map(|root| (server.unsupported_rules)(&root))
         .take(FORBIDDEN_LISTED)
         .collect()
+}
+
+/// Notices about changed files that git tracks although it would ignore them.
+fn tracked_notices(directory: &Path) -> Vec<String> {
+    let describe = |path: &PathBuf| {
+        format!("{} is deployed with your changes, because git tracks it although .gitignore lists it", path.display())
+    };
+    let changed = revision::listed_files(directory, &["--modified", "--ignored", "--exclude-standard"]);
+    changed.iter().filter(|path| directory.join(path).exists()).take(GIT_IGNORED_LISTED).map(describe).collect()
 }
 
 fn ignored_notice(ignored: &GitIgnored) -> String {

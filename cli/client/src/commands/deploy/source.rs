@@ -44,13 +44,15 @@ pub(super) fn open(mut arguments: DeployArguments) -> CommandResult<(Source, Dep
     let is_fetched = root != arguments.directory || session::is_active();
     let mut deployment = Deployment::of_source(&source, arguments)?;
     deployment.widen_to_workspace(is_fetched.then_some(&root));
+    deployment.is_local = !is_fetched;
     Ok((source, deployment))
 }
 
 impl Deployment {
     /// The deployment of a directory, without any flags.
     pub fn of_directory(directory: PathBuf) -> Self {
-        Self { arguments: DeployArguments { directory, ..DeployArguments::default() }, ..Self::default() }
+        let arguments = DeployArguments { directory, ..DeployArguments::default() };
+        Self { arguments, is_local: true, ..Self::default() }
     }
 
     /// The deployment of a pushed commit. Narrows its source to the application's folder.
