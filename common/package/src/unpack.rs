@@ -11,6 +11,7 @@ mod assembly;
 mod extracted;
 mod layer;
 mod layout;
+mod linker;
 mod prune;
 mod stream;
 mod update;

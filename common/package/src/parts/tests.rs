@@ -219,3 +219,17 @@ fn part_cannot_write_through_a_link_of_another_part_or_repeat_its_paths() {
         assert!(!project.path("tree").exists() && !project.path("escaped").exists());
     }
 }
+
+#[test]
+fn tree_on_another_disk_gets_copies_in_place_of_links() {
+    let project = Project::new();
+    let parts = project.pack(&KnownParts::default()).list.parts;
+    let other_disk = tempfile::tempdir_in("/dev/shm").unwrap();
+    symlink(other_disk.path(), project.path("other")).unwrap();
+
+    let copied = project.assemble(&parts, "other/tree", Sharing::Link).unwrap();
+
+    let linked = project.assemble(&parts, "linked", Sharing::Link).unwrap();
+    assert!(describe(&copied, Path::new("")) == describe(&linked, Path::new("")));
+    assert_eq!(copied.join(EDITED).metadata().unwrap().nlink(), 1);
+}

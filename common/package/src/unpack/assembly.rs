@@ -81,8 +81,8 @@ pub(super) fn add(
             let may_link = assembly.sharing == Sharing::Link
                 && entry.metadata.has_time()
                 && !needs_single_link(Path::new(OsStr::from_bytes(path)));
-            if may_link && layout.link_file(path, *size, extracted)? {
-                return Ok(());
+            if may_link {
+                return layout.link_file(path, *size, extracted);
             }
             layout.copy_file(path, metadata, *size, extracted).map(drop)
         }

@@ -9,9 +9,10 @@
 
 use std::fs::{self, File, Permissions};
 use std::io::{self, BufRead as _, BufReader, BufWriter, Read, Write};
-use std::os::fd::AsFd;
+use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::fs::{PermissionsExt as _, fchown};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use rustix::fs::{AtFlags, Mode, OFlags, linkat, openat};
@@ -19,6 +20,7 @@ use rustix::fs::{AtFlags, Mode, OFlags, linkat, openat};
 use super::super::copy::{copy_content, copy_file};
 use super::super::pack::NO_TIME;
 use super::archive::{Archive, Entry, EntryKind, EntryOwner};
+use super::linker::PendingLink;
 use super::{BLOCK_BYTES, EntryMetadata, Limits, Owners, UnpackError, UnpackSummary, create_or_remove, stream};
 
 const INDEX: &str = "index";
@@ -180,7 +182,7 @@ pub(super) fn needs_single_link(path: &Path) -> bool {
 /// An extracted archive that is being read.
 pub(super) struct Extracted {
     path: PathBuf,
-    directory: File,
+    directory: Arc<File>,
     index: BufReader<File>,
     /// The number of the current entry, from 1.
     number: u64,
@@ -188,7 +190,7 @@ pub(super) struct Extracted {
 
 impl Extracted {
     pub(super) fn open(path: &Path) -> Result<Self, UnpackError> {
-        let directory = File::open(path).map_err(unreadable)?;
+        let directory = Arc::new(File::open(path).map_err(unreadable)?);
         let index = BufReader::new(File::open(path.join(INDEX)).map_err(unreadable)?);
         Ok(Self { path: path.to_owned(), directory, index, number: 0 })
     }
@@ -210,6 +212,11 @@ impl Extracted {
     /// Creates a hard link to the file of the current entry.
     pub(super) fn link_file(&self, parent: impl AsFd, name: &[u8]) -> rustix::io::Result<()> {
         linkat(&self.directory, self.number.to_string(), parent, name, AtFlags::empty())
+    }
+
+    /// A link to the file of the current entry, which is to be created at `path` in `parent`.
+    pub(super) fn pending_link(&self, parent: Arc<OwnedFd>, path: PathBuf) -> PendingLink {
+        PendingLink { archive: Arc::clone(&self.directory), number: self.number, parent, path }
     }
 
     /// Fills an empty file with the content of the current entry.

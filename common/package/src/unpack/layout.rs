@@ -12,15 +12,16 @@ use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
+use std::sync::Arc;
 
 use rustix::fs::{
     AtFlags, CWD, Gid, Mode, OFlags, ResolveFlags, Uid, chownat, fchmod, fstat, linkat, mkdirat, openat, openat2,
     symlinkat,
 };
-use rustix::io::Errno;
 use rustix::path::Arg;
 
 use super::extracted::Extracted;
+use super::linker::Linker;
 use super::{BLOCK_BYTES, EntryMetadata, Limits, UnpackError, UnpackSummary};
 
 /// All file systems of Linux refuse longer names.
@@ -52,11 +53,9 @@ struct Directory {
 /// The tree that has been unpacked so far.
 pub(super) struct Layout {
     destination: PathBuf,
-    root: OwnedFd,
+    root: Arc<OwnedFd>,
     /// True if the umask does not change the mode of new directories.
     is_mode_kept: bool,
-    /// True if directories of the archive may exist already.
-    may_have_directories: bool,
     limits: Limits,
     /// The user and group of everything that is created; none for those of this process.
     owner: Option<u32>,
@@ -65,7 +64,8 @@ pub(super) struct Layout {
     directories: Vec<Directory>,
     summary: UnpackSummary,
     /// The directory of the last entry, kept open because entries come directory by directory.
-    last_parent: Option<(DirectoryNumber, OwnedFd)>,
+    last_parent: Option<(DirectoryNumber, Arc<OwnedFd>)>,
+    linker: Linker,
 }
 
 /// A path that has been split and checked, and whose parents exist.
@@ -86,27 +86,29 @@ impl Layout {
 
         Ok(Self {
             destination: destination.to_owned(),
-            root,
+            root: Arc::new(root),
             is_mode_kept,
-            may_have_directories: false,
             limits: *limits,
             owner,
             nodes: BTreeMap::new(),
             directories: Vec::new(),
             summary: UnpackSummary::default(),
             last_parent: None,
+            linker: Linker::default(),
         })
     }
 
-    /// For a destination that already has some directories and files of the archive, and nothing else.
+    /// For a destination that already has some entries of the archive, and nothing else. The caller must name those
+    /// with [`keep_directory`](Self::keep_directory) and [`keep_file`](Self::keep_file).
     pub(super) fn over_existing(destination: &Path, limits: &Limits, owner: Option<u32>) -> Result<Self, UnpackError> {
         // The mode of an old directory says nothing about the umask.
-        Ok(Self { may_have_directories: true, is_mode_kept: false, ..Self::new(destination, limits, owner)? })
+        Ok(Self { is_mode_kept: false, ..Self::new(destination, limits, owner)? })
     }
 
     /// Sets the modes and times of the directories, the innermost first. All of them have been filled by now, so
     /// read-only modes do no harm, and the times do not change any more.
     pub(super) fn finish(mut self) -> Result<UnpackSummary, UnpackError> {
+        self.linker.finish()?;
         while let Some(directory) = self.directories.pop() {
             let Some(metadata) = directory.metadata else {
                 continue;
@@ -171,6 +173,16 @@ impl Layout {
         Ok(())
     }
 
+    /// Checks and counts a directory that the destination already has, with the right owner.
+    pub(super) fn keep_directory(&mut self, path: &[u8], metadata: EntryMetadata) -> Result<(), UnpackError> {
+        let components = self.split_path(path)?;
+        let resolved = self.resolve_new(path.strip_suffix(b"/").unwrap_or(path), &components)?;
+        self.count_entry()?;
+
+        self.record_directory(&resolved, Some(metadata));
+        Ok(())
+    }
+
     /// Creates an empty file, which the caller fills.
     pub(super) fn add_file(&mut self, path: &[u8], metadata: EntryMetadata, size: u64) -> Result<File, UnpackError> {
         let components = self.split_path(path)?;
@@ -195,20 +207,16 @@ impl Layout {
         Ok(file.into())
     }
 
-    /// Creates a hard link to the current file of an extracted archive. Returns false if the file must be copied.
-    pub(super) fn link_file(&mut self, path: &[u8], size: u64, original: &Extracted) -> Result<bool, UnpackError> {
+    /// Creates a hard link to the current file of an extracted archive, or a copy if that is impossible.
+    pub(super) fn link_file(&mut self, path: &[u8], size: u64, original: &Extracted) -> Result<(), UnpackError> {
         let components = self.split_path(path)?;
         let resolved = self.resolve_new(path, &components)?;
         self.count_entry()?;
         let total_bytes = self.count_bytes(size)?;
 
-        let parent = self.open_parent(path, resolved.parent, &components)?;
-        // The tree may be on another disk. Any other error occurs again when the file is copied.
-        let is_linked = original.link_file(parent, resolved.name).is_ok();
-        if is_linked {
-            self.record_file(&resolved, size, total_bytes);
-        }
-        Ok(is_linked)
+        let parent = Arc::clone(self.open_parent(path, resolved.parent, &components)?);
+        self.record_file(&resolved, size, total_bytes);
+        self.linker.add(original.pending_link(parent, self.disk_path(path)))
     }
 
     /// Creates a copy of the current file of an extracted archive, and returns it.
@@ -291,6 +299,8 @@ impl Layout {
         self.count_entry()?;
         let total_bytes = self.count_bytes(size)?;
 
+        // The target may not have been linked yet.
+        self.linker.finish()?;
         let from = self.open_directory(path, &target_components)?;
         let to = self.open_parent(path, resolved.parent, &components)?;
         linkat(from, *target_name, to, resolved.name, AtFlags::empty())
@@ -366,23 +376,25 @@ impl Layout {
 
         let components = self.split_path(path)?;
         let is_mode_kept = self.is_mode_kept;
-        let may_exist = self.may_have_directories;
         let owner = self.owner;
         let parent = self.open_parent(path, resolved.parent, &components)?;
         mkdirat(parent, resolved.name, DIRECTORY_MODE)
-            .or_else(|errno| if may_exist && errno == Errno::EXIST { Ok(()) } else { Err(errno) })
             .and_then(|()| {
                 if is_mode_kept { Ok(()) } else { fchmod(open_directory(parent, resolved.name)?, DIRECTORY_MODE) }
             })
             .and_then(|()| set_owner(parent, resolved.name, owner))
             .map_err(|errno| UnpackError::write(self.disk_path(path), errno.into()))?;
 
+        Ok(self.record_directory(resolved, None))
+    }
+
+    fn record_directory(&mut self, resolved: &CheckedPath<'_>, metadata: Option<EntryMetadata>) -> DirectoryNumber {
         let name: Rc<[u8]> = resolved.name.into();
-        self.directories.push(Directory { parent: resolved.parent, name: Rc::clone(&name), metadata: None });
+        self.directories.push(Directory { parent: resolved.parent, name: Rc::clone(&name), metadata });
         let number = self.directories.len();
         self.nodes.insert((resolved.parent, name), Node::Directory(number));
         self.summary.directories += 1;
-        Ok(number)
+        number
     }
 
     /// The open parent directory of the last of `components`.
@@ -391,11 +403,11 @@ impl Layout {
         path: &[u8],
         number: DirectoryNumber,
         components: &[&[u8]],
-    ) -> Result<&OwnedFd, UnpackError> {
+    ) -> Result<&Arc<OwnedFd>, UnpackError> {
         let is_open = self.last_parent.as_ref().is_some_and(|(open, _)| *open == number);
         if !is_open {
             let opened = self.open_directory(path, components)?;
-            self.last_parent = Some((number, opened));
+            self.last_parent = Some((number, Arc::new(opened)));
         }
         Ok(self.last_parent.as_ref().map_or(&self.root, |(_, descriptor)| descriptor))
     }

@@ -20,7 +20,7 @@ use super::layout::Layout;
 use super::prune::prune;
 use super::{Limits, UnpackError};
 
-/// The entries that an update has given a tree: a hash of each path, and a hash of each file's origin and stamp.
+/// The entries that an update has given a tree: hashes of their owner, of each path, and of each file's origin and stamp.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TreeRecord(HashSet<u128>);
 
@@ -64,23 +64,30 @@ pub struct UpdatedTree {
 /// Says what was refused or failed. The caller must then remove the tree.
 pub fn update(assembly: &Assembly<'_>, tree: &UsedTree<'_>, limits: &Limits) -> Result<UpdatedTree, UnpackError> {
     let wanted = wanted_entries(assembly)?;
-    let kept = remove_outdated(tree, &wanted).map_err(|source| UnpackError::write(tree.path.to_owned(), source))?;
+    let kept = remove_outdated(tree, &wanted, assembly.owner)
+        .map_err(|source| UnpackError::write(tree.path.to_owned(), source))?;
+
+    let paths = wanted.iter().map(|(path, entry)| stamp::hash(&(path, matches!(entry, WantedEntry::Directory))));
+    let record = TreeRecord(paths.chain([stamp::hash(&assembly.owner)]).collect());
+    let mut updated = UpdatedTree { record, kept_count: kept.files.len(), usable_from: SystemTime::UNIX_EPOCH };
 
     let mut layout = Layout::over_existing(tree.path, limits, assembly.owner)?;
-    let paths = wanted.iter().map(|(path, entry)| stamp::hash(&(path, matches!(entry, WantedEntry::Directory))));
-    let record = TreeRecord(paths.collect());
-    let mut updated = UpdatedTree { record, kept_count: kept.len(), usable_from: SystemTime::UNIX_EPOCH };
     assembly.for_each_entry(|entry, extracted| {
-        let EntryKind::File { size } = entry.kind else {
-            return assembly::add(&mut layout, entry, extracted, assembly);
+        let metadata = entry.metadata.or_modified(assembly.deployed);
+        let size = match entry.kind {
+            EntryKind::File { size } => size,
+            EntryKind::Directory if kept.directories.contains(path_of(entry)) => {
+                return layout.keep_directory(&entry.path, metadata);
+            }
+            _ => return assembly::add(&mut layout, entry, extracted, assembly),
         };
 
         let origin = origin(entry, extracted, assembly);
-        let stamp = if let Some(stamp) = kept.get(&origin) {
+        let stamp = if let Some(stamp) = kept.files.get(&origin) {
             layout.keep_file(&entry.path, size)?;
             *stamp
         } else {
-            let file = layout.copy_file(&entry.path, entry.metadata.or_modified(assembly.deployed), size, extracted)?;
+            let file = layout.copy_file(&entry.path, metadata, size, extracted)?;
             let stat = fstat(file).map_err(|errno| UnpackError::write(layout.disk_path(&entry.path), errno.into()))?;
             Stamp::of(&stat)
         };
@@ -119,7 +126,7 @@ fn wanted_entries(assembly: &Assembly<'_>) -> Result<HashMap<PathBuf, WantedEntr
             EntryKind::File { .. } => WantedEntry::File { origin: origin(entry, extracted, assembly) },
             EntryKind::SymbolicLink { .. } | EntryKind::HardLink { .. } | EntryKind::Special { .. } => return Ok(()),
         };
-        wanted.insert(PathBuf::from(OsStr::from_bytes(&entry.path)), wanted_entry);
+        wanted.insert(path_of(entry).to_owned(), wanted_entry);
         Ok(())
     })?;
     Ok(wanted)
@@ -135,20 +142,41 @@ fn copy_hash(origin: u128, stamp: Stamp) -> u128 {
     stamp::hash(&(origin, stamp.hash))
 }
 
-/// Moves everything to the trash that the package lacks, or that may differ. Returns the other files by their origins.
-fn remove_outdated(tree: &UsedTree<'_>, wanted: &HashMap<PathBuf, WantedEntry>) -> io::Result<HashMap<u128, Stamp>> {
-    let mut kept = HashMap::new();
+fn path_of(entry: &Entry) -> &Path {
+    Path::new(OsStr::from_bytes(&entry.path))
+}
+
+/// The entries that a tree already has.
+#[derive(Default)]
+struct KeptEntries {
+    directories: HashSet<PathBuf>,
+    /// The stamps of the files, by their origins.
+    files: HashMap<u128, Stamp>,
+}
+
+/// Moves everything to the trash that the package lacks, or that may differ.
+fn remove_outdated(
+    tree: &UsedTree<'_>,
+    wanted: &HashMap<PathBuf, WantedEntry>,
+    owner: Option<u32>,
+) -> io::Result<KeptEntries> {
+    let has_same_owner = tree.record.0.contains(&stamp::hash(&owner));
+
+    let mut kept = KeptEntries::default();
     prune(tree.path, tree.trash, &mut |entry| match wanted.get(entry.path) {
-        Some(WantedEntry::Directory) => Ok(entry.is_directory),
-        Some(&WantedEntry::File { origin }) => {
+        Some(WantedEntry::Directory) if entry.is_directory && has_same_owner => {
+            kept.directories.insert(entry.path.to_owned());
+            Ok(true)
+        }
+        Some(&WantedEntry::File { origin }) if !entry.is_directory => {
             let stamp = Stamp::of(&statat(entry.parent, entry.name, AtFlags::SYMLINK_NOFOLLOW)?);
-            let is_untouched = !entry.is_directory && tree.record.0.contains(&copy_hash(origin, stamp));
+            let is_untouched = tree.record.0.contains(&copy_hash(origin, stamp));
             if is_untouched {
-                kept.insert(origin, stamp);
+                kept.files.insert(origin, stamp);
             }
             Ok(is_untouched)
         }
-        None => Ok(false),
+        Some(_) | None => Ok(false),
     })?;
     Ok(kept)
 }
