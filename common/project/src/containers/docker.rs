@@ -3,16 +3,18 @@
 
 mod command;
 mod copy;
+mod installation;
 mod layout;
 
 use common::launch::quoted;
 use common::manifest::runtime;
+use common::pattern::pattern;
 
 use crate::draft::programs::with_exec;
 use crate::draft::{Draft, Language, Process, Program};
 use crate::evidence::dockerfile::{FILE, is_for_development, start_command, working_directory};
 use crate::formats::dockerfile::{COPIED_MAX_BYTES, Instruction, Variables, parse_variables, read, shell, variables};
-use crate::languages::version::significant_part;
+use crate::languages::version::{significant_part, toolchain};
 use crate::source::Source;
 
 pub(crate) use command::with_port;
@@ -71,6 +73,9 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
     let mut layout = Layout::of(&instructions, draft);
     known_variables.values.insert("HOME".to_owned(), layout.sandbox_root.clone());
     known_variables.values.insert("PATH".to_owned(), "/usr/local/bin:/usr/bin:/bin".to_owned());
+    if language.plugin == runtime::NODE {
+        add_yarn(&instructions, source, draft);
+    }
     draft.language = Some(language);
     draft.is_translated = true;
 
@@ -104,6 +109,17 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
         process.keys.insert("port", port.into());
     }
     true
+}
+
+/// The official images of Node.js include Yarn 1, so Dockerfiles use it without installing it.
+fn add_yarn(instructions: &[Instruction], source: &Source<'_>, draft: &mut Draft) {
+    let runs_yarn = |instruction: &Instruction| {
+        ["RUN", "CMD", "ENTRYPOINT"].contains(&instruction.name.as_str())
+            && pattern!(r#"(^|[\s"(;&|])yarn($|[\s");&|])"#).is_match(&instruction.rest)
+    };
+    if instructions.iter().any(runs_yarn) {
+        toolchain::add(source, draft, "yarn", Some(("1".to_owned(), FILE)), FILE);
+    }
 }
 
 /// True if the file can be carried over completely, and runs a server for production.
@@ -184,31 +200,41 @@ fn translate(
             }
         }
         "WORKDIR" => layout.change_dir(&known_variables.expand(rest)),
-        "RUN" => {
-            let is_python = draft.language.as_ref().is_some_and(|language| language.plugin == runtime::PYTHON);
-            let has_environment = || draft.prepare.iter().any(|command| command.text == CREATE_VENV_COMMAND);
-            let text = layout.rewrite_paths(&shell(rest));
-            if is_python && text.contains("pip") && !has_environment() {
-                draft.prepare(CREATE_VENV_COMMAND, &reason);
-            }
-
-            let TranslatedRun { command, is_complete } = translate_run(&text);
-            if !is_complete {
-                draft.is_translated = false;
-                draft.notice(format!(
-                    "{reason} changes the system (`{}`), but programs use the system of the nodes: install it there",
-                    rest.chars().take(80).collect::<String>()
-                ));
-            }
-            if let Some(command) = command {
-                draft.prepare(layout.in_working_dir(&command), &reason);
-            }
-        }
+        "RUN" => add_run(rest, layout, source, draft, &reason),
         "COPY" | "ADD" => copy::add(rest, layout, source, draft, &reason),
         // `declarations` keeps the files of volumes.
         "VOLUME" => draft.is_translated = false,
         "HEALTHCHECK" => draft.notice(format!("{reason}: write `health: {{path: …}}` in the manifest")),
         _ => {}
+    }
+}
+
+/// Carries over the command of a `RUN`.
+fn add_run(rest: &str, layout: &Layout, source: &Source<'_>, draft: &mut Draft, reason: &str) {
+    let text = layout.rewrite_paths(&shell(rest));
+    let TranslatedRun { command, is_complete } = translate_run(&text);
+    let command = command.map(|command| layout.in_working_dir(&command));
+    // An earlier command could change what is installed.
+    let is_first = is_complete && draft.prepare.is_empty();
+    if is_first && command.as_ref().is_some_and(|command| installation::add_reusable(source, draft, command, reason)) {
+        return;
+    }
+
+    let is_python = draft.language.as_ref().is_some_and(|language| language.plugin == runtime::PYTHON);
+    let has_environment = draft.prepare.iter().any(|command| command.text.contains(CREATE_VENV_COMMAND));
+    if is_python && text.contains("pip") && !has_environment {
+        draft.prepare(CREATE_VENV_COMMAND, reason);
+    }
+
+    if !is_complete {
+        draft.is_translated = false;
+        draft.notice(format!(
+            "{reason} changes the system (`{}`), but programs use the system of the nodes: install it there",
+            rest.chars().take(80).collect::<String>()
+        ));
+    }
+    if let Some(command) = command {
+        draft.prepare(command, reason);
     }
 }
 

@@ -3,7 +3,7 @@
 mod asset_build;
 pub(crate) mod candidate;
 mod committed;
-mod installation;
+pub(crate) mod installation;
 mod packages;
 mod result;
 mod version;

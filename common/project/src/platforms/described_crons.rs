@@ -54,7 +54,9 @@ fn find_in_documents(source: &Source<'_>) -> Vec<DescribedJob> {
     let documents = pattern!(r"(?i)\.(md|rst|txt|adoc|sh)$|(^|/)(readme|install|dockerfile)[^/]*$|cron[^/]*$");
     let unwanted = pattern!(r"(?i)(^|/)(vendor|node_modules|locales?|lang)/|change(s|log)|release.?notes");
     let mut files = Vec::from_iter(source.find(|path| documents.is_match(path) && !unwanted.is_match(path)));
-    files.retain(|file| !is_aside(file));
+    // Manuals have screenshots with names such as `cron.png`.
+    let binaries = pattern!(r"(?i)\.(png|jpe?g|gif|webp|avif|ico|pdf|pyc)$");
+    files.retain(|file| !is_aside(file) && !binaries.is_match(file));
     files.sort_by_key(|file| (!file.contains("cron"), file.matches('/').count()));
 
     let mut jobs = Vec::new();
@@ -69,7 +71,9 @@ fn find_in_documents(source: &Source<'_>) -> Vec<DescribedJob> {
 /// PHP has no workers, so its applications often have a script with this name.
 fn find_by_name(source: &Source<'_>) -> Option<DescribedJob> {
     let names = pattern!(r"^([\w-]+/){0,2}cron(job)?\.php$");
-    let script = source.find(|path| names.is_match(path)).min_by_key(|path| path.matches('/').count())?;
+    // WordPress has a library with this name, and its visitors start its jobs.
+    let is_script = |path: &str| names.is_match(path) && !path.ends_with("wp-includes/cron.php");
+    let script = source.find(is_script).min_by_key(|path| path.matches('/').count())?;
 
     Some(DescribedJob {
         place: script.clone(),

@@ -221,3 +221,11 @@ fn locked_django_does_not_get_a_python_that_is_too_new() {
         assert_eq!(tools_of(&detect(&[lock, START])), expected, "{lock:?}");
     }
 }
+
+#[test]
+fn translated_dockerfile_gets_the_yarn_of_its_base_image() {
+    let tools = |dockerfile| tools_of(&detect(&[PACKAGE, ("Dockerfile", dockerfile)]));
+
+    assert!(tools("FROM node:22\nRUN yarn\nCMD [\"yarn\", \"start\"]\n").contains("yarn 1"));
+    assert!(!tools("FROM node:22\nCOPY yarn.lock .\nRUN npm ci\nCMD node server.js\n").contains("yarn"));
+}

@@ -51,6 +51,27 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft, package: &Value, manag
     }
 }
 
+/// Makes a project's own command reusable, if it only installs the packages of its lock file.
+pub(crate) fn reusable_command(source: &Source<'_>, command: &str) -> Option<String> {
+    let plain = pattern!(r"^(?:(npm) (?:ci|install|i)|(yarn)(?: install)?)(?: --[a-z][\w=-]*)*$");
+    let (_, [program]) = plain.captures(command.trim())?.extract();
+    let changes_destination = pattern!(r"--(global|location|prefix|cwd|modules-folder)").is_match(command);
+
+    let package = &workspace::parse(source.text(FILE));
+    let manager = &PackageManager::add(source, &mut Draft::new(""), package);
+    let installation = Installation { source, manager, package, members: Vec::new() };
+    // Nothing would run these scripts in a build that reuses the packages.
+    let has_scripts = !installation.scripts(package).is_empty();
+    let is_plain_project = package.get("workspaces").is_none() && !has_scripts && installation.can_be_reused();
+    if changes_destination || manager.name != program || !is_plain_project {
+        return None;
+    }
+
+    // The variable decides whether the packages for development are installed, so it must be part of the key.
+    let inputs = installation.inputs().join(" ");
+    Some(format!("cached node_modules {inputs} -- env \"NODE_ENV=${{NODE_ENV:-}}\" {}", command.trim()))
+}
+
 struct Installation<'a> {
     source: &'a Source<'a>,
     manager: &'a PackageManager,

@@ -48,6 +48,13 @@ fn cron_script_of_a_php_site_is_named() {
 }
 
 #[test]
+fn library_of_wordpress_and_screenshots_are_not_taken_for_cron_jobs() {
+    let screenshot = ("static/cron.png", "* * * * * php index.php");
+
+    check(&[("index.php", ""), ("wp-includes/cron.php", ""), screenshot], &["!suggests a cron job"]);
+}
+
+#[test]
 fn crons_of_an_image_are_named_unless_it_runs_them_itself() {
     let image = |dockerfile| [("Dockerfile", dockerfile), ("index.php", ""), ("cron.php", "")];
 

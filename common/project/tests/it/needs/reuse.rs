@@ -174,3 +174,28 @@ fn sprockets_gets_no_cache_if_an_asset_is_a_template() {
         check(&files, &["assets:precompile", expected]);
     }
 }
+
+#[test]
+fn translated_dockerfile_reuses_a_plain_installation() {
+    let translate = |package, commands: &str, expected| {
+        let dockerfile = format!("FROM node:22\nWORKDIR /app\nCOPY . .\n{commands}\nCMD node server.js\n");
+        check(&[("package.json", package), ("package-lock.json", "{}"), ("Dockerfile", &dockerfile)], &[expected]);
+    };
+
+    translate("{}", "RUN npm ci --omit=dev", "cached node_modules package-lock.json package.json -- env");
+    translate("{}", "RUN npm ci && npm test", "!cached");
+    translate("{}", "RUN npm install left-pad\nRUN npm install", "!cached");
+    translate("{}", "RUN yarn", "!cached");
+    translate(r#"{"scripts": {"postinstall": "tsc"}}"#, "RUN npm ci", "!cached");
+}
+
+#[test]
+fn translated_dockerfile_reuses_its_requirements() {
+    let translate = |commands: &str, expected| {
+        let dockerfile = format!("FROM python:3.13\nWORKDIR /app\nCOPY . .\n{commands}\nCMD python app.py\n");
+        check(&[("requirements.txt", "flask==3.1.0"), ("Dockerfile", &dockerfile)], &[expected]);
+    };
+
+    translate("RUN pip install --no-cache-dir -r requirements.txt", "cached .venv requirements.txt --");
+    translate("RUN pip install --no-deps -r requirements.txt", "!cached");
+}
