@@ -65,7 +65,7 @@ const PATCHES: [&str; 8] = [
     "rm -r $name/lib; ln -s empty $name/lib",
     "rm $name/main; mkdir $name/main; touch $name/main/index",
 ];
-/// What the last command of a build does to its source, whose unchanged files the next build gets.
+/// Commands that tamper with the source at the end of a build. The next build must not see their changes.
 const SOURCE_PATCHES: [&str; 6] = [
     "for file in stable/*; do time=$(stat -c %y $file); printf X 1<> $file; touch -d \"$time\" $file; done",
     "chmod 700 stable stable/*",
