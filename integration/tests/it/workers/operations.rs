@@ -1,4 +1,7 @@
 //! Performs an operation while every worker and the cron are busy, and counts what became of their tasks.
+//!
+//! No worker is told to stop while it takes short tasks. If the signal arrives just as Celery 5.7 hands a task to its
+//! pool, it runs the task and returns it to the queue as well, whoever has sent the signal.
 
 use std::fmt;
 use std::time::Duration;
@@ -8,7 +11,7 @@ use common::api::CronRunState;
 use common::id::InstanceId;
 use integration::{eventually, lasts};
 
-use super::feeder::Feeder;
+use super::feeder::{Feeder, LongTask};
 use super::ledger::TaskCount;
 use super::shop::{APP, Shop};
 
@@ -21,7 +24,7 @@ pub(super) enum Operation {
     Deploy,
     ChangeVariable,
     Restart,
-    /// Deploys, and rolls back while the first worker is still finishing.
+    /// Deploys, and rolls back while the first worker is still finishing and the second is busy.
     RollBack,
     ScaleDown,
     Stop,
@@ -65,11 +68,10 @@ impl Operation {
             shop.pm(&["scale", APP, "worker=2"]).await?;
             long_tasks.push(feeder.add_long_task(&shop.tasks).await?);
         }
-        let busy_workers: Vec<InstanceId> = long_tasks.iter().map(|task| task.worker).collect();
         let cron_lock = shop.crons.lock("cron")?;
         let cron_name = shop.start_cron().await?;
 
-        feeder.feed_during(self.perform(shop, &busy_workers)).await?;
+        feeder.feed_during(self.perform(shop, feeder, &mut long_tasks)).await?;
 
         // A worker that stays must finish its long task before it can take a new one.
         let running_workers = shop.running_workers().await?;
@@ -98,7 +100,8 @@ impl Operation {
     }
 
     /// Commands that wait for the workers to end are detached, because the long tasks wait for the test.
-    async fn perform(self, shop: &mut Shop, busy_workers: &[InstanceId]) -> Result<()> {
+    async fn perform(self, shop: &mut Shop, feeder: &Feeder, long_tasks: &mut Vec<LongTask>) -> Result<()> {
+        let busy_workers: &[InstanceId] = &long_tasks.iter().map(|task| task.worker).collect::<Vec<_>>();
         match self {
             Self::Deploy => {
                 shop.deploy_change("a new feature").await?;
@@ -109,6 +112,7 @@ impl Operation {
             Self::RollBack => {
                 shop.deploy_change("a mistake").await?;
                 wait_for_one_to_stop(shop, busy_workers).await?;
+                long_tasks.push(feeder.add_long_task(&shop.tasks).await?);
                 shop.pm(&["rollback", APP, "--yes"]).await?;
             }
             Self::ScaleDown => stop_one_with(shop, &["scale", APP, "worker=1", "--detach"], busy_workers).await?,
