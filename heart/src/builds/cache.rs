@@ -34,6 +34,9 @@ pub(super) const SPARES: &str = "spare";
 pub(super) const APT_ENTRY: &str = "apt-layer";
 /// The directory with the results of `cached --observed`. They can contain secrets, so a copy leaves them out.
 const OBSERVED: &str = "observed";
+/// The directory with the scripts that Node.js has compiled, such as pnpm's. Generated scripts can contain secrets, so a
+/// copy leaves them out.
+const COMPILED_SCRIPTS: &str = "node-compiled";
 /// The directory in which another cache is copied.
 const PARTIAL_COPY: &str = "copy.partial";
 /// The time for which a `git push` may need its objects. It waits for the build, the release commands and the start.
@@ -81,7 +84,7 @@ impl Cache {
         // The copy appears when it is complete, so that no entry lacks files.
         let partial = self.0.join(PARTIAL_COPY);
         fs::create_dir_all(&partial)?;
-        let not_copied = [SPARES, APT_ENTRY, OBSERVED];
+        let not_copied = [SPARES, APT_ENTRY, OBSERVED, COMPILED_SCRIPTS];
         for (name, path) in entries(&original.0).filter(|(name, _)| !not_copied.contains(&name.as_str())) {
             if path.symlink_metadata()?.is_dir() {
                 package::copy_tree(&path, &partial.join(name), SystemTime::now(), None)?;
@@ -104,7 +107,9 @@ impl Cache {
     /// Sets the variables that make common tools use the cache, unless the application sets them.
     pub(crate) fn set_variables(&self, environment: &mut BTreeMap<String, String>, has_sandbox: bool) {
         let cache_dir = if has_sandbox { Path::new(SANDBOX_PATH) } else { &self.0 };
-        for (name, directory) in [("XDG_CACHE_HOME", "")].into_iter().chain(TOOL_CACHES) {
+        // Node.js finds a compiled script by its path, which only a sandbox keeps from build to build.
+        let compiled = has_sandbox.then_some(("NODE_COMPILE_CACHE", COMPILED_SCRIPTS));
+        for (name, directory) in [("XDG_CACHE_HOME", "")].into_iter().chain(TOOL_CACHES).chain(compiled) {
             let path = cache_dir.join(directory).to_string_lossy().into_owned();
             environment.entry(name.to_owned()).or_insert(path);
         }
@@ -180,6 +185,7 @@ mod tests {
         host::write_private(&template.0.join("pip/wheel"), b"main").unwrap();
         host::write_private(&template.0.join("spare/listing"), b"inodes").unwrap();
         host::write_private(&template.0.join("observed/result"), b"secret").unwrap();
+        host::write_private(&template.0.join(COMPILED_SCRIPTS).join("script"), b"secret").unwrap();
 
         preview.begin_with(&template).unwrap();
         assert_eq!(fs::read(preview.0.join("pip/wheel")).unwrap(), b"main");
@@ -220,6 +226,7 @@ mod tests {
 
         assert_eq!(environment["XDG_CACHE_HOME"], "/cache/");
         assert_eq!(environment["npm_config_cache"], "/cache/npm");
+        assert_eq!(environment["NODE_COMPILE_CACHE"], "/cache/node-compiled");
         assert_eq!(environment["GOMODCACHE"], "/app/mod");
     }
 }
