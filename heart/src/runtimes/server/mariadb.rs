@@ -69,6 +69,9 @@ fn command(settings: &ServerSettings) -> io::Result<Command> {
     command.arg("--character-set-server=utf8mb4").arg(format!("--max-connections={DEFAULT_CONNECTIONS}"));
     // MariaDB's maximum: large values that were stored in pieces must fit into one packet when a backup is restored.
     command.arg("--max-allowed-packet=1G");
+    // The server fills its log buffers and the index of its key cache at the start, so their defaults cost an idle
+    // server 29 MB more. The key cache keeps its size, but has fewer blocks.
+    command.args(["--innodb-log-buffer-size=4M", "--key-cache-block-size=4096"]);
     // The reader of an export or of a tunnel may pause for an hour. The default is a minute.
     command.arg("--net-write-timeout=3600");
     // Only the platform can turn the scheduler on, and applications may have events.
