@@ -10,7 +10,7 @@ pm__restored_caches=()
 # The script's own input and output.
 pm__streams=$(readlink /proc/$$/fd/{0,1} || true)
 
-# cached DIRECTORY|--workspace FILE... [--daily] [--ignore-other-files] -- COMMAND...
+# cached DIRECTORY|--workspace FILE... [--daily] [--check-other-files|--ignore-other-files] -- COMMAND...
 # cached --observed -- COMMAND...
 cached() {
     local directory=$1 files=() is_daily=false ignores_others=false checks_all=false
@@ -21,6 +21,7 @@ cached() {
     while [ $# -gt 0 ] && [ "$1" != -- ]; do
         case $1 in
         --daily) is_daily=true checks_all=true ;;
+        --check-other-files) checks_all=true ;;
         --ignore-other-files) ignores_others=true ;;
         *) files+=("$1") ;;
         esac

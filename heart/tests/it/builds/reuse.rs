@@ -107,6 +107,7 @@ async fn installation_that_writes_outside_its_directory_is_not_cached() {
         ("--daily", ".cache/browser", false),
         ("--daily", "public/worker", false),
         ("--daily", ".local/share/pnpm/store", true),
+        ("--check-other-files", "generated/client", false),
         ("", "generated/client", true),
     ];
 

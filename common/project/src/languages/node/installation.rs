@@ -20,6 +20,8 @@ const SETTINGS_FILES: [&str; 6] =
 /// The project's own scripts that an installation runs, in their order.
 const INSTALL_SCRIPTS: [&str; 6] = [PNPM_SCRIPT, "preinstall", "install", "postinstall", "prepublish", "prepare"];
 const PNPM_SCRIPT: &str = "pnpm:devPreinstall";
+/// The file that describes a package's native addon.
+const ADDON_FILE: &str = "binding.gyp";
 /// The parts of a `package.json` that say where packages come from.
 const SECTIONS: [&str; 7] =
     ["dependencies", "devDependencies", "optionalDependencies", "overrides", "resolutions", "pnpm", "dependenciesMeta"];
@@ -63,13 +65,17 @@ pub(crate) fn reusable_command(source: &Source<'_>, command: &str) -> Option<Str
     // Nothing would run these scripts in a build that reuses the packages.
     let has_scripts = !installation.scripts(package).is_empty();
     let is_plain_project = package.get("workspaces").is_none() && !has_scripts && installation.can_be_reused();
-    if changes_destination || manager.name != program || !is_plain_project {
+    // The install scripts of Prisma and of local packages read the project's files.
+    let has_schema = source.find(|path| path.ends_with(".prisma")).next().is_some();
+    let reads_project = has_schema || installation.has_local_packages();
+    if changes_destination || manager.name != program || !is_plain_project || reads_project {
         return None;
     }
 
     // The variable decides whether the packages for development are installed, so it must be part of the key.
     let inputs = installation.inputs().join(" ");
-    Some(format!("cached node_modules {inputs} -- env \"NODE_ENV=${{NODE_ENV:-}}\" {}", command.trim()))
+    let command = format!("env \"NODE_ENV=${{NODE_ENV:-}}\" {}", command.trim());
+    Some(format!("cached node_modules {inputs} --check-other-files -- {command}"))
 }
 
 struct Installation<'a> {
@@ -86,6 +92,10 @@ impl Installation<'_> {
     }
 
     fn can_be_reused(&self) -> bool {
+        // The installation compiles an addon of the project without any script.
+        if self.source.has(ADDON_FILE) {
+            return false;
+        }
         if self.installs_own_files() || self.members.iter().any(|member| self.is_prepared_by_manager(member)) {
             return false;
         }
@@ -104,15 +114,18 @@ impl Installation<'_> {
         let declarations = self.declarations();
         let asks_for_copies = pattern!(r#"(?i)("injected"|inject-?workspace-?packages|install-links) *[:=] *true"#)
             .is_match(&declarations);
-        let has_local_packages = pattern!(r#"[ "']file:|:"\.\.?/"#).is_match(&declarations);
         let only_links = self.manager.name == NPM && self.members.is_empty();
-        asks_for_copies || (has_local_packages && !only_links)
+        asks_for_copies || (self.has_local_packages() && !only_links)
+    }
+
+    fn has_local_packages(&self) -> bool {
+        pattern!(r#"[ "']file:|:"\.\.?/"#).is_match(&self.declarations())
     }
 
     /// True if the installation does more for a member than its scripts do: it compiles an addon, or makes a program
     /// executable that a script has built.
     fn is_prepared_by_manager(&self, member: &Member) -> bool {
-        let is_addon = self.source.has(&format!("{}/binding.gyp", member.directory));
+        let is_addon = self.source.has(&format!("{}/{ADDON_FILE}", member.directory));
         let builds_program = programs(member).any(|path| !self.source.has(&path));
         is_addon || (builds_program && !self.scripts(&member.package).is_empty())
     }

@@ -72,7 +72,12 @@ impl Installation<'_> {
             let only_lists_packages = self.command == UV_INSTALL || self.command.starts_with(GROUPS_INSTALL);
             !only_lists_packages || pattern!(r"tool\.uv|file:|\bdynamic *=").is_match(text)
         } else {
-            let local = pattern!(r"(?m)^\s*(-e|--editable|\.)|^[^#\n]*\bfile:");
+            let local = pattern!(
+                r"(?mx)
+                ^\s*(-e|--editable|\.|[\w.-]+/|[\w.-]+\.(whl|zip|tar\.gz)\b)
+                | ^\s*(-f|--find-links)[\s=]+[\w.-]+(/|\s|$)
+                | ^[^\#\n]*\bfile:"
+            );
             let lists = included(source, self.file);
             !self.file.ends_with(".lock")
                 && lists.iter().filter_map(|file| source.text(file)).any(|text| local.is_match(&text))

@@ -182,11 +182,36 @@ fn translated_dockerfile_reuses_a_plain_installation() {
         check(&[("package.json", package), ("package-lock.json", "{}"), ("Dockerfile", &dockerfile)], &[expected]);
     };
 
-    translate("{}", "RUN npm ci --omit=dev", "cached node_modules package-lock.json package.json -- env");
+    translate("{}", "RUN npm ci --omit=dev", "cached node_modules package-lock.json package.json --check-other-files");
     translate("{}", "RUN npm ci && npm test", "!cached");
     translate("{}", "RUN npm install left-pad\nRUN npm install", "!cached");
     translate("{}", "RUN yarn", "!cached");
     translate(r#"{"scripts": {"postinstall": "tsc"}}"#, "RUN npm ci", "!cached");
+}
+
+#[test]
+fn translated_dockerfile_does_not_keep_what_an_installation_has_made_from_the_project() {
+    let dockerfile = ("Dockerfile", "FROM node:22\nWORKDIR /app\nCOPY . .\nRUN npm ci\nCMD node server.js\n");
+    let local = ("package.json", r#"{"dependencies": {"shared": "file:shared"}}"#);
+
+    check(&[dockerfile, LOCK, ("package.json", "{}"), ("prisma/schema.prisma", "")], &["npm ci", "!cached"]);
+    check(&[dockerfile, LOCK, local], &["npm ci", "!cached"]);
+}
+
+#[test]
+fn addon_of_the_project_is_compiled_in_every_build() {
+    check(&[("package.json", "{}"), LOCK, ("binding.gyp", "{}"), ("server.js", "")], &["!cached"]);
+}
+
+#[test]
+fn local_requirement_is_installed_again_however_its_path_is_written() {
+    let again = " != true ] || .venv/bin/pip install";
+    for line in ["libs/shared", "shared-1.0-py3-none-any.whl", "--find-links wheels", "-f wheels/"] {
+        check(&[("requirements.txt", &format!("flask==3.1.0\n{line}\n")), ("app.py", FLASK)], &[again]);
+    }
+
+    let remote = "flask==3.1.0\n--find-links https://example.com/wheels\nhttps://example.com/shared.whl\n";
+    check(&[("requirements.txt", remote), ("app.py", FLASK)], &[&format!("!{again}")]);
 }
 
 #[test]
