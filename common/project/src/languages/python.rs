@@ -31,7 +31,7 @@ const INSTALL_COMMANDS: [(&str, &str); 6] = [
     (
         poetry::LOCK_FILE,
         "python -m venv /tmp/poetry && /tmp/poetry/bin/pip install poetry && VIRTUAL_ENV=$PWD/.venv \
-         /tmp/poetry/bin/poetry install --only main --no-root",
+         /tmp/poetry/bin/poetry install --only main --no-root --compile",
     ),
     ("pyproject.toml", ".venv/bin/pip install ."),
     ("setup.py", ".venv/bin/pip install ."),

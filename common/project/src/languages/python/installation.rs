@@ -12,15 +12,18 @@ use crate::languages::members::is_aside;
 use crate::source::Source;
 
 /// The command that installs the packages of `uv.lock`.
-pub(crate) const UV_SYNC: &str = ".venv/bin/pip install uv && .venv/bin/uv sync --frozen --no-dev";
+pub(crate) const UV_SYNC: &str = ".venv/bin/pip install uv && .venv/bin/uv sync --frozen --no-dev --compile-bytecode";
 /// The command that installs the packages of `pyproject.toml`, but not the project itself.
 pub(super) const UV_INSTALL: &str =
-    ".venv/bin/pip install uv && .venv/bin/uv pip install --python .venv -r pyproject.toml";
+    ".venv/bin/pip install uv && .venv/bin/uv pip install --python .venv -r pyproject.toml --compile-bytecode";
 /// The beginning of the command that installs dependency groups, which pip knows from version 25.1 on.
 pub(super) const GROUPS_INSTALL: &str = ".venv/bin/pip install --upgrade pip && .venv/bin/pip install";
 
 /// The beginning of the commands that use uv, which then stays in the environment.
 const GET_UV: &str = ".venv/bin/pip install uv && ";
+/// Unlike pip, uv needs this option to compile the packages. Otherwise, each start of an instance would compile what it
+/// imports. A reused environment is compiled already.
+const COMPILE_OPTION: &str = " --compile-bytecode";
 
 /// The installation of a project's packages in `.venv`.
 pub(crate) struct Installation<'a> {
@@ -59,13 +62,13 @@ impl Installation<'_> {
 
     /// The command that replaces the project's own code in a reused environment; none if that has no such code.
     fn command_for_own_code(&self, source: &Source<'_>, text: &str) -> Option<String> {
+        let repeated = self.command.trim_start_matches(GET_UV).replace(COMPILE_OPTION, "");
         if self.file == "uv.lock" {
             let local =
                 pattern!(r#"(?m)^name = "([\w.-]+)"\s+(?:version = \S+\s+)?source = \{ (?:editable|directory|path) "#);
             let options =
                 String::from_iter(local.captures_iter(text).map(|found| format!(" --reinstall-package {}", &found[1])));
-            let sync = self.command.trim_start_matches(GET_UV);
-            return (!options.is_empty()).then(|| format!("{sync} --inexact{options}"));
+            return (!options.is_empty()).then(|| format!("{repeated} --inexact{options}"));
         }
 
         let has_own_code = if ["pyproject.toml", "setup.py"].contains(&self.file) {
@@ -82,7 +85,7 @@ impl Installation<'_> {
             !self.file.ends_with(".lock")
                 && lists.iter().filter_map(|file| source.text(file)).any(|text| local.is_match(&text))
         };
-        has_own_code.then(|| self.command.trim_start_matches(GET_UV).to_owned())
+        has_own_code.then_some(repeated)
     }
 
     /// The arguments of `cached`.

@@ -147,6 +147,18 @@ fn python_package_reuses_its_dependencies_and_installs_its_own_code_again() {
 }
 
 #[test]
+fn python_packages_are_compiled_once_instead_of_at_each_start() {
+    let project = ("pyproject.toml", "[project]\nname = 'shop'\ndependencies = ['flask']\n");
+    let lock = "[[package]]\nname = \"shop\"\nsource = { editable = \".\" }\n";
+
+    check(
+        &[project, ("uv.lock", lock), ("app.py", FLASK)],
+        &["--no-dev --compile-bytecode", " != true ] || .venv/bin/uv sync --frozen --no-dev --python"],
+    );
+    check(&[project, ("poetry.lock", ""), ("app.py", FLASK)], &["--no-root --compile"]);
+}
+
+#[test]
 fn cache_of_a_bundler_depends_on_patches_and_on_the_list_of_browsers() {
     let package = r#"{"scripts": {"build": "react-scripts build"}, "dependencies": {"react-scripts": "5"}}"#;
 
