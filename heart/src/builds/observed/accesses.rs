@@ -185,6 +185,8 @@ impl<'a> Accesses<'a> {
                     remaining.extend(reversed_names(&target));
                 }
                 PathState::Directory => {}
+                // Another thread may create the directory before the kernel performs this call.
+                PathState::Missing if matches!(effect, Effect::Write | Effect::Replace) => {}
                 _ if is_last => {}
                 _ => return None,
             }
@@ -227,4 +229,27 @@ impl<'a> Accesses<'a> {
 fn reversed_names(path: &Path) -> Vec<OsString> {
     let names = path.as_os_str().as_bytes().rsplit(|byte| *byte == b'/');
     names.filter(|name| !matches!(*name, b"" | b".")).map(|name| OsStr::from_bytes(name).to_owned()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn output_is_recorded_although_its_directory_does_not_exist_yet() {
+        let directory = tempfile::tempdir().unwrap();
+        let scope = Scope { package: directory.path().canonicalize().unwrap(), ignored: Vec::new() };
+        let assets = scope.package.join("dist/assets");
+        let mut accesses = Accesses::new(&scope);
+
+        // Two threads of Vite create these at the same time.
+        accesses.add(&assets, Effect::Replace).unwrap();
+        accesses.add(&scope.package.join("dist"), Effect::Replace).unwrap();
+        std::fs::create_dir_all(&assets).unwrap();
+        accesses.add(&assets.join("index.js"), Effect::Write).unwrap();
+
+        let access = &accesses.paths[assets.as_os_str()];
+        assert_eq!(access.before, PathState::Missing);
+        assert!(access.is_written);
+    }
 }
