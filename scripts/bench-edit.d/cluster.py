@@ -100,6 +100,7 @@ def start_dev(program: Path, directory: Path) -> Iterator[Cluster]:
         cluster = Cluster(program, directory, servers, f"http://127.0.0.1:{router_port}")
         options = ["--data-dir", str(cluster.data), "--api-port", api_port, "--router-port", router_port]
         command = [str(program), "dev", "--no-browser", *options]
+        servers.callback(cluster.run, "dev", "--stop", "--data-dir", str(cluster.data))
         cluster.agent_pid = servers.enter_context(running(command, directory / "server.log")).pid
         has_login = (directory / "config").exists
         wait_for("the cluster answers", lambda: has_login() and cluster.run("node", "list").returncode == 0)
