@@ -20,5 +20,6 @@ pub(crate) mod server_copies;
 pub(crate) mod sessions;
 pub(crate) mod shared_directories;
 pub(crate) mod snapshot;
+pub(crate) mod start_queue;
 pub(crate) mod sync;
 pub(crate) mod usage;

@@ -13,6 +13,7 @@ pub(crate) mod memory;
 pub mod ports;
 pub mod processes;
 pub(crate) mod removal;
+pub(crate) mod run_queue;
 pub mod software;
 pub(crate) mod tools;
 pub(crate) mod updates;

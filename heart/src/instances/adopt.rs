@@ -22,7 +22,7 @@ use host::{error_chain, remove_if_present};
 use super::keep::record::KeepRecord;
 use super::keep::retained::set_aside_damaged;
 use super::local::journal::JournalContent;
-use super::local::{Condition, Entry, KILL_MARGIN, LocalInstance, StopReason, delay_before_restart};
+use super::local::{Condition, Entry, KILL_MARGIN, LocalInstance, Resumption, StopReason, delay_before_restart};
 use crate::failure::failure;
 use crate::machine::clock::Moment;
 use crate::machine::directories::{Directories, WorkDirectory};
@@ -171,6 +171,9 @@ fn adopt_instance(
         let delay = delay_before_restart(local.entry.restarts, has_passed);
         local.retry_at = Some(Moment(0).after(delay));
     }
+
+    let was_interrupted = has_ended && local.entry.runs > 0 && local.entry.failure.is_none() && !local.entry.is_asleep;
+    local.resumption = was_interrupted.then_some(Resumption::Due);
 
     Ok(local)
 }

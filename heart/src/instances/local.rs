@@ -56,6 +56,8 @@ pub struct Local {
     pub lapsing: BTreeSet<ApplicationId>,
     /// The instances that were last killed at the end of their grace period, including removed instances.
     pub deadline_kills: BTreeMap<InstanceId, DeadlineKill>,
+    /// The instances that could be launched, but wait for their turn after a reboot.
+    pub queued: BTreeSet<InstanceId>,
 }
 
 /// Whether exclusive instances may run on this node.
@@ -96,6 +98,17 @@ pub struct LocalInstance {
     pub clear_reason: Option<String>,
     /// Tracks the requests for an instance that may sleep.
     pub awake: WakeState,
+    /// The progress of its start, if an earlier heart had started it and this heart has found no process.
+    pub resumption: Option<Resumption>,
+}
+
+/// The progress of an instance's first start after a reboot.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Resumption {
+    /// It has not been launched yet.
+    Due,
+    /// It was launched at this time.
+    Begun(Moment),
 }
 
 /// The part of an instance's state that the journal keeps.
@@ -143,6 +156,10 @@ pub struct Entry {
     /// release.
     #[serde(default)]
     pub application: ApplicationId,
+    /// The binary logarithm of the milliseconds of processor time that it has recently used. This is coarse, so that
+    /// the journal is rarely written for it.
+    #[serde(default)]
+    pub activity: u32,
 }
 
 /// The state of an instance's process.
@@ -249,6 +266,7 @@ impl Entry {
             is_finished: false,
             unready: None,
             application: assigned.subject.application_id,
+            activity: 0,
         }
     }
 }
@@ -268,6 +286,7 @@ impl LocalInstance {
             expects_restart: false,
             clear_reason: None,
             awake: WakeState { last_request: None, until: None },
+            resumption: None,
         }
     }
 

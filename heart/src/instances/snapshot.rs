@@ -42,7 +42,13 @@ impl Snapshot {
             instances: local
                 .instances
                 .iter()
-                .map(|(id, instance)| instance_report(*id, instance, goals.get(id).copied()))
+                .map(|(id, instance)| {
+                    let mut report = instance_report(*id, instance, goals.get(id).copied());
+                    if local.queued.contains(id) {
+                        report.state = InstanceState::Starting;
+                    }
+                    report
+                })
                 .collect(),
             builds: local
                 .builds

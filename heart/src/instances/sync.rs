@@ -25,10 +25,12 @@ use super::local::journal::Journal;
 use super::local::{Event, Fence, Local};
 use super::plan::{self, HeartAction};
 use super::snapshot::Snapshot;
+use super::start_queue;
 use crate::cluster::contact::{Contact, FenceRule};
 use crate::crash_point::CrashPoint;
 use crate::machine::clock::{Clock, Moment};
 use crate::machine::ports;
+use crate::machine::run_queue::RunQueue;
 use crate::process::kind::ProcessKind;
 use crate::process::runs;
 use crate::process::shim::ProcessRecord;
@@ -153,6 +155,7 @@ impl MainLoop {
             self.local.next_deadline(now),
             self.fence.deadline(self.contact.last_contact()),
             if may_begin_housekeeping { due } else { None },
+            (!self.local.queued.is_empty()).then(|| now.after(start_queue::POLL_INTERVAL)),
         ];
 
         let next = deadlines.into_iter().flatten().min();
@@ -210,6 +213,7 @@ impl MainLoop {
             | Event::DiskLimitExceeded { .. }
             | Event::DiskNearlyFull { .. }
             | Event::Cleared { .. }
+            | Event::ActivityMeasured { .. }
             | Event::ToolChosen { .. }
             | Event::BuildChanged { .. } => {}
         }
@@ -246,7 +250,9 @@ impl MainLoop {
             for assigned in &assignment.instances {
                 self.local.sleep_if_idle(assigned, now);
             }
-            for action in plan::plan(&assignment, &self.local, now) {
+            let actions = plan::plan(&assignment, &self.local, now);
+            self.queue_starts(&actions, &assignment, now);
+            for action in actions {
                 self.execute(action, &assignment, now);
             }
             for (id, reason) in plan::due_shortenings(&assignment, &self.local, now) {
@@ -262,6 +268,13 @@ impl MainLoop {
             *published = snapshot;
             is_changed
         });
+    }
+
+    /// Decides which of the planned launches wait for their turn.
+    fn queue_starts(&mut self, actions: &[HeartAction], assignment: &Assignment, now: Moment) {
+        let queue = start_queue::in_order(actions, assignment, &self.local);
+        let free = if queue.is_empty() { 0 } else { start_queue::free_slots(&self.local, now, RunQueue::read()) };
+        self.local.queued = queue.into_iter().skip(free).collect();
     }
 
     /// Answers wake requests, and returns those whose instances are still starting.
@@ -283,6 +296,9 @@ impl MainLoop {
     }
 
     fn execute(&mut self, action: HeartAction, assignment: &Assignment, now: Moment) {
+        if matches!(action, HeartAction::Launch(id) if self.local.queued.contains(&id)) {
+            return;
+        }
         tracing::debug!(?action, "acting");
         self.executor.metrics.record_action();
 

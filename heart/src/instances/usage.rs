@@ -10,6 +10,7 @@ use common::assignment::{InstanceReport, Usage};
 use common::id::InstanceId;
 use common::instance::{Failure, FailureCode, InstanceState};
 use common::size::ByteSize;
+use common::time::Span;
 use futures_util::TryFutureExt as _;
 use tokio::sync::watch;
 
@@ -33,6 +34,9 @@ const POLLS_PER_MEASUREMENT: u32 = 5;
 
 /// The memory of an idle instance is measured in one of this many rounds, because the kernel may reclaim it.
 const POLLS_PER_IDLE_MEASUREMENT: u32 = 30;
+
+/// The number of rounds over which the processor time is summed for the order of starts after a reboot: five minutes.
+const POLLS_PER_ACTIVITY: u32 = 150;
 
 /// Below this many bytes, an instance has so few files that they are measured in every round.
 const SMALL_BYTES: u64 = 256 << 10;
@@ -68,6 +72,8 @@ struct WatchedRun {
     directory: WorkDirectory,
     /// The run's processor time in microseconds, and when it was read.
     last_sample: Option<(u64, Instant)>,
+    /// The run's processor time in microseconds at the beginning of the current period of activity.
+    time_before_period: Option<u64>,
     usage: Usage,
 }
 
@@ -126,6 +132,10 @@ impl UsageMonitor {
 
             nudge(&self.executor.directories, active).await;
             self.publish(&runs);
+            if is_round && round.is_multiple_of(POLLS_PER_ACTIVITY) {
+                let processor_times = runs.iter_mut().filter_map(|(id, run)| Some((*id, run.end_period()?))).collect();
+                self.executor.send_event(Event::ActivityMeasured { processor_times }).await;
+            }
 
             for (id, run) in &mut runs {
                 if let Some(failure) = run.quota_failure() {
@@ -180,6 +190,7 @@ fn sync_runs(runs: &mut BTreeMap<InstanceId, WatchedRun>, reports: &[InstanceRep
                 sandbox: stored.ok().and_then(|stored| stored.specification.sandbox),
                 directory,
                 last_sample: None,
+                time_before_period: None,
                 usage: Usage::default(),
             }
         });
@@ -235,6 +246,14 @@ impl WatchedRun {
         let elapsed = u64::try_from((now - at).as_micros()).unwrap_or(u64::MAX);
         self.usage.cpu_milli = total.saturating_sub(before).saturating_mul(1000) / elapsed.max(1);
         total != before
+    }
+
+    /// Begins the next period of activity, and returns the processor time of the last. The part before the first whole
+    /// period does not count, because it has the work of starting.
+    fn end_period(&mut self) -> Option<Span> {
+        let (total, _) = self.last_sample?;
+        let before = self.time_before_period.replace(total)?;
+        Some(Span(total.saturating_sub(before) / 1000))
     }
 
     /// Measures the files if that `is_due` or is cheap, and looks for new databases.

@@ -52,6 +52,34 @@ async fn killed_heart_adopts_its_processes_after_restarting() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn more_instances_than_may_start_at_once_return_after_a_reboot() {
+    let mut node = Node::new().await;
+    node.start_process(None);
+    let count = std::thread::available_parallelism().unwrap().get() as u64 * 2 + 3;
+    node.pacemaker.assign_instances((1..=count).map(|id| node.server(id)).collect());
+    let mut before = Vec::new();
+    for id in 1..=count {
+        before.push(node.wait_for_state(id, InstanceState::Running).await);
+    }
+
+    node.kill();
+    for running in &before {
+        let record = ProcessRecord::read(&node.instance_directory(running.id.0).join("run")).unwrap().unwrap();
+        kill(record.shim.pid);
+        eventually("its end", || (!is_alive(record.application.pid)).then_some(()), String::new).await;
+    }
+    node.pacemaker.memory().history.clear();
+    node.pacemaker.memory().report = HeartReport::default();
+    node.start_process(None);
+
+    for running in &before {
+        let again = node.wait_for_state(running.id.0, InstanceState::Running).await;
+        assert_ne!(again.pid, running.pid);
+        assert_eq!(again.restarts, 0);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn heart_without_a_pacemaker_follows_its_last_assignment() {
     let mut node = Node::new().await;
     node.start_process(None);

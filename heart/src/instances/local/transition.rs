@@ -1,5 +1,7 @@
 //! How events change the state of this node. Pure: the time is an argument.
 
+use std::collections::BTreeMap;
+
 use common::application::image::RestartPolicy;
 use common::assignment::{AssignedInstance, Assignment, BuildState, DeadlineKill};
 use common::id::{InstanceId, JobId};
@@ -8,8 +10,8 @@ use common::time::{Span, Timestamp};
 use common::toolchain::ToolSpec;
 
 use super::{
-    Condition, DEADLINE_KILLS_MAX, Entry, Local, LocalBuild, LocalInstance, PORT_TRIES, STABLE_AFTER, StopReason, Work,
-    delay_before_restart,
+    Condition, DEADLINE_KILLS_MAX, Entry, Local, LocalBuild, LocalInstance, PORT_TRIES, Resumption, STABLE_AFTER,
+    StopReason, Work, delay_before_restart,
 };
 use crate::failure::failure;
 use crate::machine::clock::Moment;
@@ -126,6 +128,11 @@ pub enum Event {
         /// False if the removal must be repeated.
         is_gone: bool,
     },
+    /// A period of measuring the running instances has ended.
+    ActivityMeasured {
+        /// The processor time that each has used in that period.
+        processor_times: BTreeMap<InstanceId, Span>,
+    },
     /// A build has chosen the version of a tool.
     ToolChosen {
         /// The job of the build.
@@ -217,6 +224,11 @@ impl Local {
             }
             Event::KilledAtDeadline { instance, kill } => self.on_killed_at_deadline(instance, kill),
             Event::Removed { instance, is_gone } => self.on_removed(instance, is_gone, now),
+            Event::ActivityMeasured { processor_times } => {
+                for (instance, time) in processor_times {
+                    self.update(instance, |local| local.entry.activity = time.0.checked_ilog2().unwrap_or(0));
+                }
+            }
             Event::ToolChosen { job, tool } => {
                 if let Some(build) = self.builds.get_mut(&job) {
                     build.tools.push(tool);
@@ -253,6 +265,7 @@ impl Local {
         };
         local.count_retry();
         local.expects_restart = false;
+        local.resumption = (local.resumption == Some(Resumption::Due)).then_some(Resumption::Begun(now));
 
         if !assigned.standalone && local.entry.port.is_none() {
             match self.ports.take_checked(port_check) {
