@@ -29,7 +29,7 @@ const MANIFEST_FILE: &str = "manifest.yml";
 /// Longer paths and targets need an additional entry before their own entry.
 const SHORT_PATH_BYTES: usize = 100;
 
-/// How many files to name if there are too many bytes.
+/// The number of files that the error for an oversized package names.
 const LARGEST_LISTED: usize = 5;
 
 /// Lists a directory, without what the `ignore_files` in it list.
@@ -103,7 +103,7 @@ struct Walk<'a> {
     count: u64,
     largest: Vec<LargeFile>,
     skipped: Vec<SkippedFile>,
-    /// How many entries each top-level directory has, and how many are at the top itself.
+    /// The number of entries in each top-level directory, and at the top itself.
     entry_counts: BTreeMap<OsString, u64>,
 }
 
@@ -232,7 +232,7 @@ impl Walk<'_> {
         stat: &Stat,
     ) -> Result<Option<EntryKind>, PackError> {
         let target = match readlinkat(parent, name, Vec::new()) {
-            // EINVAL: it is not a link any more.
+            // EINVAL means that another kind of file has replaced the link.
             Err(errno) if is_gone(errno) || errno == Errno::INVAL => return Ok(None),
             target => target.map_err(|errno| self.read_error(relative, errno))?,
         };

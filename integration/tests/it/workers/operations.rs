@@ -1,7 +1,7 @@
 //! Performs an operation while every worker and the cron are busy, and counts what became of their tasks.
 //!
-//! No worker is told to stop while it takes short tasks. If the signal arrives just as Celery 5.7 hands a task to its
-//! pool, it runs the task and returns it to the queue as well, whoever has sent the signal.
+//! The test only stops workers that are busy with a long task. If the stop signal arrives just as Celery 5.7 hands a
+//! task to its pool, Celery runs the task and also returns it to the queue.
 
 use std::fmt;
 use std::time::Duration;
