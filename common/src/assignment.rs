@@ -1,5 +1,7 @@
 //! The two messages between pacemakers and nodes: what should run, and what is running.
 
+mod changes;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use schemars::JsonSchema;
@@ -11,6 +13,7 @@ use crate::application::image::ImageSpec;
 use crate::application::keep::{AssignedKeep, KeptPath, UnkeptFiles};
 use crate::application::written::{RetainedData, WrittenData};
 use crate::application::{HealthSpec, Limits, LogRetention, RuntimeSpec, ServiceSpec, ShellScript, StopSpec};
+use crate::changes::Continuity;
 use crate::fence::{AssignedFences, FenceReport};
 use crate::grace::ShorteningReason;
 use crate::id::{
@@ -26,13 +29,16 @@ use crate::protocol::ProtocolVersion;
 use crate::public_url::RouterPorts;
 use crate::secret::{Hidden, Secret};
 use crate::server_copies::CopyAccess;
+use crate::server_sleep::ServerSleep;
+use crate::shared::Shared;
 use crate::shared_directory::SharedDirectory;
 use crate::time::{Span, Timestamp};
 use crate::toolchain::{OpenTools, ToolSpec};
 
+pub use self::changes::ReportChanges;
 pub use crate::digest::PackageReference;
 
-/// What a node should run: always the complete list, never a difference.
+/// Everything that a node should run.
 ///
 /// Instances, builds and commands that the heart has but the assignment lacks are stopped and removed.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -51,8 +57,11 @@ pub struct Assignment {
     pub term: u64,
     /// The log index of its last change.
     pub generation: Generation,
+    /// The instances that are left out, because the node already has them.
+    #[serde(default, skip_serializing_if = "crate::rules::is_default")]
+    pub continuity: Continuity,
     /// The instances, sorted by ID.
-    pub instances: Vec<AssignedInstance>,
+    pub instances: Vec<Shared<AssignedInstance>>,
     /// The builds, sorted by job.
     pub builds: Vec<AssignedBuild>,
     /// The commands of crons, sorted by run.
@@ -84,12 +93,19 @@ pub struct Assignment {
 impl Assignment {
     /// The instances, followed by the instances in which the commands of crons run.
     pub fn all_instances(&self) -> impl Iterator<Item = &AssignedInstance> {
-        self.instances.iter().chain(self.commands.iter().map(|command| &command.instance))
+        let instances = self.instances.iter().map(|instance| &**instance);
+        instances.chain(self.commands.iter().map(|command| &command.instance))
+    }
+
+    /// The instance with this ID, unless it belongs to a command.
+    pub fn instance(&self, id: InstanceId) -> Option<&AssignedInstance> {
+        self.instances.iter().find(|instance| instance.id == id).map(|instance| &**instance)
     }
 
     /// Like [`all_instances`](Self::all_instances), for changing them.
     pub fn all_instances_mut(&mut self) -> impl Iterator<Item = &mut AssignedInstance> {
-        self.instances.iter_mut().chain(self.commands.iter_mut().map(|command| &mut command.instance))
+        let instances = self.instances.iter_mut().map(|instance| &mut **instance);
+        instances.chain(self.commands.iter_mut().map(|command| &mut command.instance))
     }
 }
 
@@ -444,6 +460,9 @@ pub struct HeartReport {
     pub assignment: Generation,
     /// Every instance of which the heart still has anything, even if it is no longer assigned.
     pub instances: Vec<InstanceReport>,
+    /// Set if `instances` has only those that have changed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub changes: Option<ReportChanges>,
     /// Every build that the heart has, running or finished.
     pub builds: Vec<BuildReport>,
     /// The assigned commands that have ended, by instance.
@@ -494,6 +513,12 @@ pub struct HeartReport {
     /// The instances whose last mail could not be sent.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub mail_failures: BTreeMap<InstanceId, MailFailure>,
+    /// The status of each running managed server that can sleep.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub server_sleep: BTreeMap<InstanceId, ServerSleep>,
+    /// The node's clock, by which the times in `server_sleep` are given.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub clock: Option<Timestamp>,
     /// The heart's protocol version.
     #[serde(rename = "release", default)]
     pub protocol: ProtocolVersion,

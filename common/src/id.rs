@@ -256,6 +256,13 @@ impl ApplicationName {
     }
 }
 
+/// Lets a map of hostnames be searched by text.
+impl std::borrow::Borrow<str> for HostPattern {
+    fn borrow(&self) -> &str {
+        &self.0
+    }
+}
+
 impl HostPattern {
     /// True for `*.example.com`.
     pub fn is_wildcard(&self) -> bool {

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::application::{HttpsSpec, TimeoutsSpec};
 use crate::assets::AssetSource;
+use crate::changes::{Continuity, Followed, Mismatch};
 use crate::digest::Digest;
 use crate::id::{ApplicationId, Generation, HostPattern, InstanceId, InstanceTypeName, NodeId, VersionNumber};
 use crate::network::Network;
@@ -25,6 +26,9 @@ pub struct RoutingTable {
     pub cluster: String,
     /// The log index of its last change. Routers accept only newer tables.
     pub generation: Generation,
+    /// The applications whose routes are left out, because the router already has them. It then has the pages too.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub continuity: Continuity,
     /// The routes by hostname or wildcard, in lower case (the text of a [`HostPattern`]), and by `tcp:PORT`.
     pub routes: BTreeMap<String, Route>,
     /// The hostname at which routers forward users to the API, unless an application uses it.
@@ -160,9 +164,59 @@ pub struct Sleep {
 /// The route of a heart that starts a sleeping instance, and responds with 204 once it runs.
 pub const WAKE_PATH: &str = "/v1/node/wake/{instance}";
 
+/// The reason why an instance must be awake.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum WakeReason {
+    /// A request, after which it stays awake for its whole `sleep`.
+    #[default]
+    Request,
+    /// Work that only keeps it awake while it lasts.
+    Background,
+}
+
+/// The query of [`WAKE_PATH`].
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+pub struct WakeQuery {
+    /// The reason.
+    #[serde(default)]
+    pub reason: WakeReason,
+}
+
 /// True if a URL's path is `prefix`, or below it.
 pub fn is_below(path: &str, prefix: &str) -> bool {
     path.strip_prefix(prefix).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+}
+
+impl Followed for RoutingTable {
+    fn continuity(&self) -> &Continuity {
+        &self.continuity
+    }
+
+    fn continuity_mut(&mut self) -> &mut Continuity {
+        &mut self.continuity
+    }
+
+    fn position(&self) -> (u64, Generation) {
+        (0, self.generation)
+    }
+
+    fn add_unchanged(&mut self, previous: &Self, unchanged: &[u64]) -> Result<(), Mismatch> {
+        let is_unchanged = |route: &Route| unchanged.binary_search(&route.application.0).is_ok();
+        let known = previous.routes.iter().filter(|(_, route)| is_unchanged(route));
+        let mut routes: BTreeMap<String, Route> = known.map(|(name, route)| (name.clone(), route.clone())).collect();
+        let owners = BTreeSet::from_iter(routes.values().map(|route| route.application));
+        if owners.len() != unchanged.len() {
+            return Err(Mismatch);
+        }
+
+        let mut by_default: BTreeSet<String> =
+            previous.https_by_default.iter().filter(|name| routes.contains_key(*name)).cloned().collect();
+        self.https_by_default.append(&mut by_default);
+        self.routes.append(&mut routes);
+        self.pages.clone_from(&previous.pages);
+        Ok(())
+    }
 }
 
 impl RoutingTable {

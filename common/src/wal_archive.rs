@@ -25,6 +25,10 @@ pub const SLOT: &str = "paasmaker_archive";
 /// exists.
 pub const MARKER_PREFIX: &str = "paasmaker ";
 
+/// An expression for the number of transactions that have ended, whether they were committed or not.
+pub const TRANSACTIONS: &str = "(SELECT pg_snapshot_xmax(s)::text::bigint - (SELECT count(*) FROM pg_snapshot_xip(s)) \
+    FROM pg_current_snapshot() AS s)";
+
 /// Parses a position such as `0/3000148`.
 pub fn position(text: &str) -> Option<u64> {
     let (high, low) = text.split_once('/')?;

@@ -49,6 +49,7 @@ use crate::sandbox::network::Network;
 
 pub(crate) use apt::APT_LAYER;
 pub(crate) use data::DataDirectories;
+pub(crate) use group::ProcessorClock;
 pub use group::{Group, LimitEvents};
 pub(crate) use image::descriptor_path;
 pub use image::{FileMount, ImageRoot, VolumeMount};

@@ -396,7 +396,7 @@ fn load_state(config: &Config, stopping: CancellationToken) -> Result<StoredStat
     let planner = create_planner(config, &runs)?;
 
     let is_ours = |assignment: &Assignment| is_ours(assignment, config);
-    let key = DiskKey::load(&directories.key()).map_err(directory_error(directories.key()))?;
+    let key = Arc::new(DiskKey::load(&directories.key()).map_err(directory_error(directories.key()))?);
     let assignment = stored_assignment::load(&directories.assignment(), &key, is_ours).unwrap_or_else(|error| {
         tracing::error!(%error, "could not read the assignment on disk: waiting for a pacemaker");
         None
@@ -413,7 +413,7 @@ fn load_state(config: &Config, stopping: CancellationToken) -> Result<StoredStat
     let local = Local { instances, ports: Ports::new(&config.ports, &used_ports), ..Local::default() };
 
     Ok(StoredState {
-        key: Arc::new(key),
+        key,
         journal,
         local,
         assignment,

@@ -42,6 +42,16 @@ application:
           http_response_code(404);
           exit;
       }
+      // The cron is skipped while the site sleeps, so a visit publishes the posts that have become due.
+      $GLOBALS['wp_filter']['wp_loaded'][10][] = ['accepted_args' => 0, 'function' => function () {
+          if (wp_doing_cron() || wp_installing()) return;
+          foreach (wp_get_ready_cron_jobs() as $time => $hooks) {
+              foreach ($hooks['publish_future_post'] ?? [] as $job) {
+                  // Only one of several simultaneous visits succeeds in removing the job.
+                  if (wp_unschedule_event($time, 'publish_future_post', $job['args'])) do_action_ref_array('publish_future_post', $job['args']);
+              }
+          }
+      }];
       $table_prefix = 'wp_';
       require_once ABSPATH . 'wp-settings.php';
     release.php: |
@@ -93,7 +103,7 @@ instances:
   - name: web
     runtime: {plugin: paasmaker.runtime.php, version: latest, parameters: {document_root: site, start_timeout: 60}}
     health: {path: /wp-login.php, interval: 15s, timeout: 10s}
-    crons: [{name: scheduled-tasks, runspec: "*/5 * * * *", uri: /wp-cron.php, timeout: 10m}]
+    crons: [{name: scheduled-tasks, runspec: "*/5 * * * *", uri: /wp-cron.php, timeout: 10m, wake: false}]
 
 services:
   - name: db

@@ -293,6 +293,10 @@ impl BackupRunner {
     /// Makes a backup. If a change waits for it and the bucket fails, the pacemakers keep it.
     async fn back_up(&self, attempt: Attempt<'_>) -> io::Result<StoredObject> {
         let Attempt { due, tried } = attempt;
+        if let Some(repeated) = self.repeat_unchanged(due).await {
+            return Ok(repeated);
+        }
+
         let awaited_bucket =
             self.context.read(|state| if is_awaited_by_change(state, due) { state.buckets().current } else { None });
         let Some(bucket) = awaited_bucket else {

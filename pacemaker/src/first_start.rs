@@ -116,7 +116,7 @@ async fn created_databases(api: &Api, due: &DueVisit) -> Result<Option<KeepPaths
 
 /// A warning for each database that has had no connection.
 async fn unused_databases(api: &Api, id: ApplicationId) -> Vec<String> {
-    let sizes = services::sizes(id, &api.context).await;
+    let sizes = services::sizes(id, &api.context, &api.leader).await;
     api.replica.read(|state| {
         let variables = state
             .applications()

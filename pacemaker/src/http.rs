@@ -169,6 +169,8 @@ pub(crate) struct Api {
     pub(crate) replica: Arc<Replica>,
     pub(crate) leader: Leader,
     pub(crate) members: Members,
+    /// A random number for this process. Nodes get changes only from the process that sent their last document.
+    pub(crate) incarnation: u64,
     pub(crate) peers: Peers,
     /// The runtime that serves the connections of other pacemakers.
     pub(crate) raft_thread: Handle,

@@ -82,6 +82,8 @@ pub(crate) struct Leader {
     /// When each node last reported to this pacemaker as a follower. The leader asks for this if most nodes are silent.
     received: Arc<ReceivedReports>,
     conditions: SharedConditions,
+    /// The last report of each heart that this pacemaker has taken as the leader. The next may have only its changes.
+    last_hearts: Arc<Mutex<BTreeMap<NodeId, HeartReport>>>,
 }
 
 /// The conditions of nodes, which the loop replaces every second. They are empty on a follower.
@@ -93,6 +95,8 @@ pub(crate) enum ReportReceipt {
     Received,
     /// The node's router should tell load balancers to leave it out.
     RouterCutOff,
+    /// The report was not taken, because it has only the changes since a report that the leader lacks.
+    WholeNeeded,
 }
 
 /// Why a report was not received, or the reports could not be read.
@@ -129,14 +133,24 @@ impl Leader {
         match self.call_leader(&request, REPORT_TIMEOUT).await? {
             PeerResponse::Done => Ok(ReportReceipt::Received),
             PeerResponse::RouterCutOff => Ok(ReportReceipt::RouterCutOff),
+            PeerResponse::WholeReportNeeded => Ok(ReportReceipt::WholeNeeded),
             _ => Err(ReportError::NoLeader),
         }
     }
 
     /// Delivers a node's report to this pacemaker's own loop. Fails unless a majority answers this leader.
-    pub(crate) async fn report_locally(&self, report: Report) -> Result<ReportReceipt, ReportError> {
+    pub(crate) async fn report_locally(&self, mut report: Report) -> Result<ReportReceipt, ReportError> {
         if !self.proposer.has_quorum() {
             return Err(ReportError::NoLeader);
+        }
+
+        if let Some(heart) = report.heart.take() {
+            let mut last_hearts = self.last_hearts.lock();
+            let Ok(whole) = heart.complete(last_hearts.get(&report.node)) else {
+                return Ok(ReportReceipt::WholeNeeded);
+            };
+            last_hearts.insert(report.node, whole.clone());
+            report.heart = Some(whole);
         }
 
         let is_cut_off = self.conditions().cut_off_routers.contains(&report.node);
@@ -239,8 +253,13 @@ impl LeaderLoop {
         nodes: &Connections,
     ) -> (Leader, Self) {
         let (sender, inbox) = mpsc::channel(INBOX_LENGTH);
-        let leader =
-            Leader { proposer: proposer.clone(), inbox: sender, received: Arc::default(), conditions: Arc::default() };
+        let leader = Leader {
+            proposer: proposer.clone(),
+            inbox: sender,
+            received: Arc::default(),
+            conditions: Arc::default(),
+            last_hearts: Arc::default(),
+        };
         let leader_loop = Self {
             conditions: Arc::clone(&leader.conditions),
             link_checker: LinkChecker::new(nodes.clone()),

@@ -26,6 +26,7 @@ pub(crate) mod schemas;
 mod servers;
 mod settings;
 mod shared_directory;
+pub(crate) mod sleep;
 mod term_proposer;
 mod tls;
 mod transfer;
@@ -56,6 +57,7 @@ use serde_json::{Map, Value};
 
 use crate::auth::sealing::Sealer;
 use crate::context::ClusterContext;
+use crate::leader::Leader;
 use crate::services::locks::LockStream;
 use crate::services::read_only::ReadOnlyAccount;
 use crate::services::servers::ManagedService;
@@ -358,12 +360,13 @@ pub(crate) async fn version(
 }
 
 /// The sizes of an application's services, as far as their servers report them quickly.
-pub(crate) async fn sizes(application: ApplicationId, context: &ClusterContext) -> Vec<ServiceSize> {
+pub(crate) async fn sizes(application: ApplicationId, context: &ClusterContext, leader: &Leader) -> Vec<ServiceSize> {
     let record = context.read(|state| state.applications().get(&application).cloned());
     let services = record.iter().flat_map(|application| &application.services);
     let sizes = services.map(async |service| {
+        let is_asleep = sleep::is_asleep(leader, &context.replica, application, &service.name).await;
         let measure = async {
-            let request = request_for(record.as_ref()?, service, context).ok()?;
+            let request = request_for(record.as_ref().filter(|_| !is_asleep)?, service, context).ok()?;
             let provider = provider(&request).ok()?;
             let measured = join(provider.size(request.clone()), provider.is_unused(request));
             let (bytes, is_unused) = tokio::time::timeout(CONNECT_LIMIT, measured).await.ok()?;
@@ -371,7 +374,7 @@ pub(crate) async fn sizes(application: ApplicationId, context: &ClusterContext) 
         };
         // A service whose server fails or is slow is listed without a size.
         let (bytes, is_unused) = measure.await.unwrap_or_default();
-        ServiceSize { name: service.name.clone(), bytes, is_unused }
+        ServiceSize { name: service.name.clone(), bytes, is_unused, is_asleep }
     });
     join_all(sizes).await
 }

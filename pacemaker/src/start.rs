@@ -153,6 +153,7 @@ async fn start_with(
         replica: Arc::clone(replica),
         leader,
         members: members.clone(),
+        incarnation: getrandom::u64().unwrap_or_else(|_| replica.now().0),
         peers: group.peers.clone(),
         raft_thread: group.thread.clone(),
         connections: TaskTracker::new(),

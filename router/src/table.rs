@@ -26,8 +26,10 @@ use std::time::{Duration, Instant};
 use arc_swap::ArcSwap;
 use common::api::WatchQuery;
 use common::api::routes::TABLE;
+use common::changes::Followed as _;
 use common::id::{Generation, is_other_cluster};
 use common::routing_table::RoutingTable;
+use common::shared::Shared;
 use host::Backoff;
 use pacemaker_client::{Client, Error, Removal};
 use parking_lot::{Mutex, MutexGuard};
@@ -50,8 +52,6 @@ const REMOVED_WAIT: Duration = Duration::from_secs(60);
 /// How long after its arrival a table is synced to disk. A router that loses power before that starts with the
 /// previous table. The file that a mere restart reads is written immediately.
 const SYNC_AFTER: Duration = Duration::from_secs(1);
-/// Compiling more routes than this takes several milliseconds, too long for a shared thread.
-const ROUTES_COMPILED_INLINE: usize = 2_000;
 
 /// The table in use, and which workers have applied it.
 #[derive(Debug)]
@@ -262,10 +262,17 @@ impl Tables {
 
 /// Watches the cluster's routes until `shutdown`.
 pub(crate) async fn follow(tables: Arc<Tables>, client: Client, file: TableFile, shutdown: CancellationToken) {
-    let (to_disk, to_save) = watch::channel(None);
+    let (to_disk, to_save) = watch::channel(());
     let saver = tokio::spawn(persist(file.clone(), to_save));
-    let watcher =
-        TableWatcher { tables, file, to_disk, is_confirmed: false, is_reachable: true, removal: Removal::default() };
+    let watcher = TableWatcher {
+        tables,
+        file,
+        to_disk,
+        installed: None,
+        is_confirmed: false,
+        is_reachable: true,
+        removal: Removal::default(),
+    };
     watcher.run(&client, &shutdown).await;
     if let Err(error) = saver.await {
         tracing::error!(%error, "the task that saves the routing table failed");
@@ -276,7 +283,10 @@ pub(crate) async fn follow(tables: Arc<Tables>, client: Client, file: TableFile,
 struct TableWatcher {
     tables: Arc<Tables>,
     file: TableFile,
-    to_disk: watch::Sender<Option<Arc<RoutingTable>>>,
+    /// Tells the task that syncs the file about a new table.
+    to_disk: watch::Sender<()>,
+    /// The table that the next changes may refer to. Without it, the router gets the whole.
+    installed: Option<Shared<RoutingTable>>,
     /// False until the first response. The first request is not a watch, because its response shows early which
     /// cluster this is.
     is_confirmed: bool,
@@ -290,7 +300,12 @@ impl TableWatcher {
         loop {
             let current = self.tables.current.load().generation;
             let started = Instant::now();
-            let query = if self.is_confirmed { WatchQuery::after(current) } else { WatchQuery::at_once() };
+            let basis = self.installed.as_ref().and_then(|table| table.continuity.basis);
+            let query = if self.is_confirmed {
+                WatchQuery { basis, ..WatchQuery::after(current) }
+            } else {
+                WatchQuery::at_once()
+            };
             let response = tokio::select! {
                 response = client.watch(&TABLE, (), query) => response,
                 () = shutdown.cancelled() => return,
@@ -321,7 +336,7 @@ impl TableWatcher {
         }
 
         tracing::error!("stopped routing: this node was removed from its cluster");
-        self.to_disk.send_replace(None);
+        self.installed = None;
         self.file.discard();
         self.tables.clear();
         self.is_confirmed = false;
@@ -330,6 +345,17 @@ impl TableWatcher {
     /// Handles the response to a request that was sent at `started`; true if it made progress.
     async fn handle_response(&mut self, response: Result<Option<RoutingTable>, Error>, started: Instant) -> bool {
         let was_reachable = self.is_reachable;
+        let (response, changes) = match response {
+            Ok(Some(changes)) if !changes.is_whole() => {
+                let Ok(table) = changes.clone().complete(self.installed.as_deref()) else {
+                    tracing::debug!("got changes for another routing table: asking for the whole");
+                    return self.installed.take().is_some();
+                };
+                (Ok(Some(table)), Some(changes))
+            }
+            response => (response, None),
+        };
+
         let lacks_key = match &response {
             Ok(Some(table)) => !self.tables.key_gate.admits(table).await,
             Ok(None) | Err(_) => false,
@@ -360,7 +386,7 @@ impl TableWatcher {
                 let is_contact = table.is_some() || self.is_confirmed;
                 self.is_confirmed = true;
                 let made_progress = match table {
-                    Some(table) => handle_table(&self.tables, table, &self.file, &self.to_disk).await,
+                    Some(table) => self.handle_table(table.into(), changes).await,
                     None => started.elapsed() > RETRY_MAX,
                 };
 
@@ -384,76 +410,54 @@ impl TableWatcher {
             }
         }
     }
-}
 
-/// Handles a table of the router's own cluster; true if it made progress.
-async fn handle_table(
-    tables: &Arc<Tables>,
-    table: RoutingTable,
-    file: &TableFile,
-    to_disk: &watch::Sender<Option<Arc<RoutingTable>>>,
-) -> bool {
-    let current = tables.current.load().generation;
-    let table = Arc::new(table);
-    if install(tables, &table, file).await {
-        tracing::debug!(generation = table.generation.0, routes = table.routes.len(), "installed a new routing table");
-        to_disk.send_replace(Some(table));
-        return true;
+    /// Handles a table of the router's own cluster, which may have arrived as `changes`; true if it made progress.
+    async fn handle_table(&mut self, table: Shared<RoutingTable>, changes: Option<RoutingTable>) -> bool {
+        let current = self.tables.current.load().generation;
+        if !self.tables.is_news(&table) {
+            if table.generation < current {
+                tracing::warn!(
+                    found = table.generation.0,
+                    held = current.0,
+                    "ignored a routing table that is older than the current one"
+                );
+            }
+            return table.generation == current;
+        }
+
+        // Compiling thousands of routes takes milliseconds, and so does dropping them. The disk may be slow, too.
+        let tables = Arc::clone(&self.tables);
+        let file = self.file.clone();
+        let previous = self.installed.replace(table.clone());
+        let installing = host::spawn_blocking(move || {
+            if let Err(error) = file.save_unsynced(table.clone(), changes) {
+                tracing::error!(%error, "could not save the routing table: a restart would use an older one");
+            }
+            let is_installed = tables.install(&table);
+            tracing::debug!(generation = table.generation.0, routes = table.routes.len(), "installed a routing table");
+            drop(previous);
+            is_installed
+        });
+
+        let is_installed = installing.await.unwrap_or_default();
+        self.to_disk.send_replace(());
+        is_installed
     }
-
-    if table.generation < current {
-        tracing::warn!(
-            found = table.generation.0,
-            held = current.0,
-            "ignored a routing table that is older than the current one"
-        );
-    }
-    table.generation == current
-}
-
-async fn install(tables: &Arc<Tables>, table: &Arc<RoutingTable>, file: &TableFile) -> bool {
-    if table.routes.len() <= ROUTES_COMPILED_INLINE {
-        return save_and_install(tables, table, file);
-    }
-
-    let tables = Arc::clone(tables);
-    let table = Arc::clone(table);
-    let file = file.clone();
-    host::spawn_blocking(move || save_and_install(&tables, &table, &file)).await.unwrap_or_default()
-}
-
-fn save_and_install(tables: &Tables, table: &RoutingTable, file: &TableFile) -> bool {
-    if tables.is_news(table)
-        && let Err(error) = file.save_unsynced(table)
-    {
-        tracing::error!(
-            error = &error as &dyn std::error::Error,
-            "could not save the routing table: a restart would use an older one"
-        );
-    }
-    tables.install(table)
 }
 
 /// Syncs the newest table to disk, [`SYNC_AFTER`] the first unsynced one arrived: a deployment changes the table
 /// several times, and other programs need the disk too.
-async fn persist(file: TableFile, mut to_save: watch::Receiver<Option<Arc<RoutingTable>>>) {
-    while to_save.changed().await.is_ok() {
+async fn persist(file: TableFile, mut saved: watch::Receiver<()>) {
+    while saved.changed().await.is_ok() {
         let deadline = tokio::time::Instant::now() + SYNC_AFTER;
-        while let Ok(Ok(())) = tokio::time::timeout_at(deadline, to_save.changed()).await {}
-        let Some(table) = to_save.borrow_and_update().clone() else {
-            continue;
-        };
+        while let Ok(Ok(())) = tokio::time::timeout_at(deadline, saved.changed()).await {}
 
         let file = file.clone();
-        match host::spawn_blocking(move || file.save(&table)).await {
-            Ok(Ok(())) => {}
-            Ok(Err(error)) => {
-                tracing::error!(
-                    error = &error as &dyn std::error::Error,
-                    "could not sync the routing table: after a power cut, the router would use an older one"
-                );
-            }
-            Err(error) => tracing::error!(%error, "writing the routing table panicked"),
+        if let Err(error) = host::blocking(move || file.sync()).await {
+            tracing::error!(
+                %error,
+                "could not sync the routing table: after a power cut, the router would use an older one"
+            );
         }
     }
 }

@@ -46,6 +46,8 @@ class ClusterOptions:
     # Further arguments of `pm dev`.
     arguments: tuple[str, ...] = ("--toolchains", "off")
     command_seconds: int = TIMEOUT_SECONDS
+    # For more instances than the ports of a judge allow.
+    instance_ports: str | None = None
 
 
 DEFAULT_OPTIONS = ClusterOptions()
@@ -105,7 +107,7 @@ class Cluster:
         self.router_port = first_port + 2
         self.bucket_port = first_port + 3
         self.https_port = first_port + 4
-        self.instance_ports = f"{first_port + 10}-{first_port + FIRST_PORTS.step - 1}"
+        self.instance_ports = options.instance_ports or f"{first_port + 10}-{first_port + FIRST_PORTS.step - 1}"
         self.environment = {name: value for name, value in os.environ.items() if not name.startswith("PM_")}
         self.environment |= {"XDG_CONFIG_HOME": str(directory / "config"), "no_proxy": "*", "NO_PROXY": "*"}
         self.environment["PM_TEST_SHARED_DISKS"] = os.environ.get("PM_TEST_SHARED_DISKS", "")

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use common::id::InstanceId;
-use common::routing_table::{Sleep, WAKE_PATH};
+use common::routing_table::{Sleep, WAKE_PATH, WakeQuery, WakeReason};
 use common::secret::Secret;
 use host::{Backoff, error_chain};
 use reqwest::header::{AUTHORIZATION, HeaderValue};
@@ -52,10 +52,15 @@ impl Waker {
     ///
     /// Otherwise, the caller should try `address` anyway: an instance stays awake while its agent is dead.
     pub async fn wake(&self, instance: InstanceId, address: SocketAddr, sleep: &Sleep) -> bool {
+        self.wake_for(WakeReason::Request, instance, address, sleep).await
+    }
+
+    /// Like [`wake`](Self::wake), for any reason.
+    pub async fn wake_for(&self, reason: WakeReason, instance: InstanceId, address: SocketAddr, sleep: &Sleep) -> bool {
         let deadline = Instant::now() + RESTART_TIMEOUT;
         let mut retry = RETRY_BACKOFF;
         loop {
-            match self.send_wake(instance, sleep).await {
+            match self.send_wake(instance, sleep, reason).await {
                 Ok(is_awake) => return is_awake,
                 Err(error) => {
                     tracing::debug!(%instance, error, "could not ask a heart to wake an instance");
@@ -90,12 +95,13 @@ impl Waker {
         }
     }
 
-    async fn send_wake(&self, instance: InstanceId, sleep: &Sleep) -> Result<bool, String> {
+    async fn send_wake(&self, instance: InstanceId, sleep: &Sleep, reason: WakeReason) -> Result<bool, String> {
         let client = self.connections.to(sleep.node).map_err(|error| error_chain(&error))?;
         let path = WAKE_PATH.replace("{instance}", &instance.to_string());
         let headers = self.authorization.iter().map(|value| (AUTHORIZATION, value.clone()));
         let api = sleep.api.trim_end_matches('/');
-        let request = client.post(format!("{api}{path}")).headers(headers.collect());
+        let query = serde_urlencoded::to_string(WakeQuery { reason }).map_err(|error| error_chain(&error))?;
+        let request = client.post(format!("{api}{path}?{query}")).headers(headers.collect());
 
         // A start may take long, but a frozen agent must not delay the requests of a running instance.
         let ping_until_frozen = async {

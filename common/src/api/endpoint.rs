@@ -7,6 +7,7 @@ use std::time::Duration;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::changes::Basis;
 use crate::digest::Digest;
 use crate::id::{
     ApplicationId, Generation, HostPattern, InstanceId, JobId, NodeId, PluginName, RunId, TokenId, WorkspaceStub,
@@ -209,17 +210,20 @@ pub struct WatchQuery {
     /// If `false`, respond immediately.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub wait: Option<bool>,
+    /// The `basis` of the assignment, routing table or certificates that a node has, to get only their changes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub basis: Option<Basis>,
 }
 
 impl WatchQuery {
     /// Waits for a generation newer than `after`.
     pub const fn after(after: Generation) -> Self {
-        Self { after, wait: None }
+        Self { after, wait: None, basis: None }
     }
 
     /// Asks for the current state without waiting.
     pub const fn at_once() -> Self {
-        Self { after: Generation(0), wait: Some(false) }
+        Self { after: Generation(0), wait: Some(false), basis: None }
     }
 }
 

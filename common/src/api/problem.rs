@@ -112,6 +112,8 @@ codes! {
     ReturnPointPending = "return_point_pending",
     /// The join token is not valid, or does not grant the roles.
     TokenRefused = "token_refused",
+    /// The leader lacks the report that the changes in a node's report refer to.
+    WholeReportNeeded = "whole_report_needed",
 }
 
 impl PartialEq<ProblemCode> for String {

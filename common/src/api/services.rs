@@ -7,6 +7,7 @@ use super::backup_details::{BackupReason, BackupSet, BackupWarning, FileConsiste
 use super::{Endpoint, JobStarted, Json, NoQuery, Octets};
 use crate::id::{ApplicationId, ApplicationName, JobId, NodeId, PluginName, ServiceName, WorkspaceStub};
 use crate::rights::UserRole;
+use crate::size::ByteSize;
 use crate::time::{Span, Timestamp};
 
 /// Show how much data each service has.
@@ -177,6 +178,16 @@ pub struct ServiceSize {
     /// True for a PostgreSQL or MySQL that shows no sign of a connection.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_unused: bool,
+    /// True if its server sleeps. It is not woken to be measured.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_asleep: bool,
+}
+
+impl ServiceSize {
+    /// The size for people, or the reason why a running server has none.
+    pub fn describe(&self) -> Option<String> {
+        if self.is_asleep { Some("asleep".to_owned()) } else { Some(ByteSize(self.bytes?).to_string()) }
+    }
 }
 
 /// The response to an accepted operation on a service's data.

@@ -188,6 +188,9 @@ pub struct Question {
     pub by: Option<SeriesGrouping>,
     /// Return only the statistics of this application.
     pub application: Option<ApplicationId>,
+    /// True if periods without requests may be left out. On a full server, that is nearly all of them.
+    #[serde(default)]
+    pub needs_requests: bool,
     /// The current time by the pacemaker's clock.
     pub now: Timestamp,
 }

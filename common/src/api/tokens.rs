@@ -54,6 +54,9 @@ pub struct CreateToken {
     /// comes with the certificate of a pacemaker.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub whole_cluster: bool,
+    /// True for a token that can only list, add, check and remove the domains of `application`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub domains_only: bool,
     /// How long the token is valid, in milliseconds; until it is revoked if omitted.
     pub ttl: Option<Span>,
 }
@@ -74,6 +77,9 @@ pub struct TokenView {
     pub other_workspaces: Vec<WorkspaceStub>,
     /// The application that it is limited to, if any.
     pub application: Option<String>,
+    /// True if it is limited to the domains of that application.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub domains_only: bool,
     /// When it was created.
     pub created: Option<Timestamp>,
     /// The user or token that created it.

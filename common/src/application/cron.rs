@@ -42,6 +42,9 @@ pub struct CronSpec {
     pub missed: MissedPolicy,
     /// How many times a failed run is retried.
     pub retries: u32,
+    /// True if the manifest says `wake: false`: the cron does not keep its type awake, and wakes it only once a day.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub lets_sleep: bool,
 }
 
 /// The HTTP method of a cron's request.

@@ -75,6 +75,7 @@ impl NewCron {
             overlap: Overlap::Forbid,
             missed: MissedPolicy::Skip,
             retries: default::CRON_RETRIES,
+            lets_sleep: false,
         })
     }
 }

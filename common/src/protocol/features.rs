@@ -77,5 +77,10 @@ features! {
         EarlierAssets: "serving the hashed files of earlier releases",
         DeclaredUploads: "overlapping releases with any directory of uploads",
         RevealedCredentials: "showing the credentials of a service",
+        SentChanges: "assignments, routing tables and reports with only their changes",
+        SleepingDatabases: "databases that sleep with their application",
+        CronsThatLetSleep: "crons with `wake: false`",
+        ManyDomains: "more than 200 domains",
+        DomainTokens: "tokens that are limited to domains",
     ],
 }

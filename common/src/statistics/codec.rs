@@ -70,10 +70,10 @@ impl Moment {
     /// # Errors
     /// If there is no moment.
     pub fn read(bytes: &mut &[u8]) -> Result<Self, DecodeError> {
-        Self::read_within(bytes, SeriesGrouping::Instance, None)
+        Self::read_within(bytes, SeriesGrouping::Instance, |_, _| true)
     }
 
-    /// Decodes a moment with reduced detail, for one application or for all. A month has millions of amounts, so they
+    /// Decodes a moment with reduced detail, and only the amounts that are wanted. A month has millions of amounts, so they
     /// are added up while decoding.
     ///
     /// # Errors
@@ -81,7 +81,7 @@ impl Moment {
     pub fn read_within(
         bytes: &mut &[u8],
         series: SeriesGrouping,
-        only: Option<ApplicationId>,
+        is_wanted: impl Fn(ApplicationId, &PeriodMetrics) -> bool,
     ) -> Result<Self, DecodeError> {
         let (names, machine) = read_header(bytes)?;
         let mut moment = Self { machine, amounts: BTreeMap::new() };
@@ -100,7 +100,7 @@ impl Moment {
             let amount = read_metrics(bytes, flags)?;
 
             let application = ApplicationId(application);
-            if only.is_none_or(|only| only == application) {
+            if is_wanted(application, &amount) {
                 let subject = Subject { application, instance_type: name.cloned(), version, instance };
                 moment.add(subject.grouped_by(series), amount);
             }

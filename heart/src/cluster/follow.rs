@@ -10,7 +10,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use common::api::WatchQuery;
+use common::api::nodes::ASSIGNMENT;
 use common::assignment::Assignment;
+use common::changes::{Continuity, Followed as _, Mismatch};
 use common::id::{Generation, NodeId, is_other_cluster};
 use host::{Backoff, error_chain};
 use node::DiskKey;
@@ -43,7 +46,7 @@ impl Follower {
         let mut is_confirmed = false;
         let current = self.newest.borrow().clone();
         let path = self.context.directories.assignment();
-        let mut store = AssignmentStore::new(path, Arc::clone(&self.key), current);
+        let mut store = AssignmentStore::new(&path, Arc::clone(&self.key), current.as_deref());
         let mut removal = Removal::default();
 
         loop {
@@ -104,7 +107,10 @@ impl Follower {
         store: &mut AssignmentStore,
     ) -> Option<Result<Option<Assignment>, pacemaker_client::Error>> {
         let PacemakerContext { client, node, .. } = &self.context;
-        let mut watch = std::pin::pin!(client.watch_assignment(*node, after));
+        let basis = self.newest.borrow().as_ref().and_then(|current| current.continuity.basis);
+        // After any failure, and for a confirmation, the heart gets the whole assignment.
+        let query = WatchQuery { basis: basis.filter(|_| is_confirmed), ..WatchQuery::after(after) };
+        let mut watch = std::pin::pin!(client.watch(&ASSIGNMENT, *node, query));
         loop {
             tokio::select! {
                 () = self.context.contact.confirm.notified(), if is_confirmed => return None,
@@ -119,7 +125,9 @@ impl Follower {
     }
 
     /// Applies a newer assignment, or one of the same generation with a later term.
-    async fn apply(&self, assignment: Assignment, store: &mut AssignmentStore) -> Result<(), Refusal> {
+    async fn apply(&self, received: Assignment, store: &mut AssignmentStore) -> Result<(), Refusal> {
+        let changes = (!received.is_whole()).then(|| received.clone());
+        let assignment = received.complete(self.newest.borrow().as_deref())?;
         let verdict = evaluate(&assignment, self.context.node, &self.context.cluster, self.newest.borrow().as_deref());
         if verdict? == Verdict::Same {
             return Ok(());
@@ -128,7 +136,7 @@ impl Follower {
         let assignment = Arc::new(assignment);
         // If writing fails, the assignment is applied anyway: a full disk must not prevent applications from being
         // stopped.
-        store.write(&assignment).await;
+        store.write(&assignment, changes).await;
         // After a power cut, instances from before a takeover must not start without the lease that they had.
         let previous_fences = self.newest.borrow().as_ref().and_then(|current| current.fences.clone());
         if previous_fences != assignment.fences {
@@ -152,6 +160,7 @@ impl Follower {
             "this node was removed from its cluster: stopping all its instances"
         );
         let empty = Arc::new(Assignment {
+            continuity: Continuity::default(),
             instances: Vec::new(),
             builds: Vec::new(),
             commands: Vec::new(),
@@ -159,7 +168,7 @@ impl Follower {
             fences: None,
             ..(*current).clone()
         });
-        store.write(&empty).await;
+        store.write(&empty, None).await;
         // Flush first: it may be that no pacemaker ever reports the removal again, and the leases of data go with it.
         store.store().await;
         self.newest.send_replace(Some(empty));
@@ -185,6 +194,9 @@ enum Verdict {
 /// Why an assignment is refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 enum Refusal {
+    /// It has only changes, which refer to another assignment than the current one.
+    #[error(transparent)]
+    Incomplete(#[from] Mismatch),
     /// The pacemaker or this node's own ID is wrong.
     #[error("refused the assignment of node {0}: this is another node")]
     OtherNode(NodeId),

@@ -1,4 +1,5 @@
-//! Reports what runs on this node: the complete state, immediately after any change and at least twice a second.
+//! Reports what runs on this node, immediately after any change and at least twice a second. A report leaves out the
+//! instances that are the same as in the last one, if the leader has acknowledged that.
 //!
 //! The main loop publishes a [`Snapshot`], and this task posts the newest one. A slow pacemaker delays only reports,
 //! and changes in the meantime are combined into one.
@@ -15,11 +16,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use common::air_gap::AirGapReport;
+use common::api::ProblemCode;
 use common::assignment::{HeartReport, InstanceReport, Isolation, REPORT_INTERVAL, Report};
 use common::fence::FenceReport;
-use common::id::ApplicationId;
+use common::id::{ApplicationId, InstanceId};
 use common::instance::InstanceState;
 use common::protocol::ProtocolVersion;
+use common::server_sleep::ServerSleep;
 use common::time::Span;
 use host::error_chain;
 use node::tls::wall_clock;
@@ -35,6 +38,7 @@ use crate::instances::keep_lease::LeaseKeeper;
 use crate::instances::snapshot::{Snapshot, Usages};
 use crate::metrics::Metrics;
 use crate::output::log_drains::DrainStatuses;
+use crate::runtimes::server::sleep_links::status_of;
 use crate::runtimes::server::watch_programs;
 
 /// How long to wait for the acknowledgment of a report before posting a newer one. This lets the client try each of
@@ -93,6 +97,7 @@ impl Reporter {
         let mut sequence = 0;
         let mut ticker = host::aligned_ticker(REPORT_INTERVAL.duration());
         let mut is_acked = true;
+        let mut acknowledged = None;
         let mut overloads = overload::Overloads::default();
         let mut mail_failures = mail::MailFailures::default();
         let mut shortages = shortage::Shortages::default();
@@ -120,42 +125,42 @@ impl Reporter {
             }
 
             let load = load::read(self.context.directories.root());
-            let report = Report {
-                cluster: if self.context.cluster.is_empty() { snapshot.cluster } else { self.context.cluster.clone() },
-                node: self.context.node,
-                heart: Some(HeartReport {
-                    incarnation,
-                    sequence,
-                    assignment: snapshot.assignment,
-                    overloaded: overloads.check(&snapshot.instances, &self.context.directories),
-                    mail_failures: mail_failures.check(&snapshot.instances, &self.context.directories),
-                    instances: snapshot.instances,
-                    builds: snapshot.builds,
-                    commands: self.commands.borrow().clone(),
-                    stop_deadlines: snapshot.stop_deadlines,
-                    deadline_kills: snapshot.deadline_kills,
-                    older_supervisors: snapshot.older_supervisors,
-                    load,
-                    shortage: shortages.check(&load),
-                    isolation: Some(self.isolation.clone()),
-                    missing_programs: missing_programs.borrow().clone(),
-                    newer_tools: self.newer_tools.borrow().clone(),
-                    system: self.system.borrow().clone(),
-                    log_drains: self.log_drains.borrow().clone(),
-                    fences: self.fences.borrow().clone(),
-                    retained: retained.borrow().clone(),
-                    air_gaps: self.air_gap_reports(),
-                    protocol: ProtocolVersion::CURRENT,
-                }),
-                router: None,
+            let cluster = if self.context.cluster.is_empty() { snapshot.cluster } else { self.context.cluster.clone() };
+            let mut report = HeartReport {
+                incarnation,
+                sequence,
+                assignment: snapshot.assignment,
+                overloaded: overloads.check(&snapshot.instances, &self.context.directories),
+                mail_failures: mail_failures.check(&snapshot.instances, &self.context.directories),
+                server_sleep: self.server_sleep(&snapshot.instances),
+                clock: Some(wall_clock()),
+                instances: snapshot.instances,
+                changes: None,
+                builds: snapshot.builds,
+                commands: self.commands.borrow().clone(),
+                stop_deadlines: snapshot.stop_deadlines,
+                deadline_kills: snapshot.deadline_kills,
+                older_supervisors: snapshot.older_supervisors,
+                load,
+                shortage: shortages.check(&load),
+                isolation: Some(self.isolation.clone()),
+                missing_programs: missing_programs.borrow().clone(),
+                newer_tools: self.newer_tools.borrow().clone(),
+                system: self.system.borrow().clone(),
+                log_drains: self.log_drains.borrow().clone(),
+                fences: self.fences.borrow().clone(),
+                retained: retained.borrow().clone(),
+                air_gaps: self.air_gap_reports(),
+                protocol: ProtocolVersion::CURRENT,
             };
 
             let ttl = node_ttl(snapshot.node_ttl, self.node_ttl);
             let shutdown = self.context.shutdown.clone();
             let outcome = tokio::select! {
                 () = shutdown.cancelled() => return,
-                outcome = self.post(&report, ttl) => outcome,
+                outcome = self.post(cluster, &mut report, acknowledged.take(), ttl) => outcome,
             };
+            acknowledged = outcome.is_ok().then_some(report);
             log_change(&outcome, is_acked);
             is_acked = outcome.is_ok();
 
@@ -194,12 +199,56 @@ impl Reporter {
             .unwrap_or_default()
     }
 
+    /// The status of the running servers that can sleep.
+    fn server_sleep(&self, instances: &[InstanceReport]) -> BTreeMap<InstanceId, ServerSleep> {
+        let assignment = self.assignments.borrow().clone();
+        let servers = assignment.iter().flat_map(|assignment| &assignment.instances).filter(|own| own.is_server);
+        servers
+            .filter_map(|server| {
+                let position = instances.binary_search_by_key(&server.id, |instance| instance.id).ok()?;
+                let is_running = instances[position].state == InstanceState::Running;
+                let status = status_of(server, &self.context.directories.instance(server.id))?;
+                is_running.then_some((server.id, status))
+            })
+            .collect()
+    }
+
+    /// Sends the changes since the `acknowledged` report, or else the whole report.
+    async fn send(
+        &self,
+        cluster: String,
+        whole: &mut HeartReport,
+        acknowledged: Option<HeartReport>,
+    ) -> Result<(), pacemaker_client::Error> {
+        let post = async |heart| {
+            let report = Report { cluster: cluster.clone(), node: self.context.node, heart: Some(heart), router: None };
+            self.context.client.report(&report).await.map(drop)
+        };
+
+        // Assignments have a basis once every pacemaker understands changes.
+        let takes_changes = self.assignments.borrow().as_ref().is_some_and(|own| own.continuity.basis.is_some());
+        if takes_changes && let Some(acknowledged) = acknowledged {
+            match post(whole.changes_since(&acknowledged)).await {
+                Err(error) if error.problem().is_some_and(|problem| problem.code == ProblemCode::WholeReportNeeded) => {
+                }
+                outcome => return outcome,
+            }
+        }
+        post(whole.clone()).await
+    }
+
     /// Posts a report. An error says why it was not acknowledged.
-    async fn post(&mut self, report: &Report, ttl: Span) -> Result<(), String> {
+    async fn post(
+        &mut self,
+        cluster: String,
+        report: &mut HeartReport,
+        acknowledged: Option<HeartReport>,
+        ttl: Span,
+    ) -> Result<(), String> {
         let sent = self.context.clock.now();
-        let posted = tokio::time::timeout(ACK_TIMEOUT, self.context.client.report(report)).await;
+        let posted = tokio::time::timeout(ACK_TIMEOUT, self.send(cluster, report, acknowledged)).await;
         let reason = match posted {
-            Ok(Ok(_)) => {
+            Ok(Ok(())) => {
                 let until = sent.after(ttl);
                 // Extend the lease first, because the main loop may start exclusive instances as soon as it knows.
                 if let Some(lease) = &mut self.lease {

@@ -2,6 +2,7 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use node::DiskKey;
 
@@ -32,7 +33,7 @@ impl FencedApplication {
             return Ok(Vec::new());
         }
 
-        let key = DiskKey::load(&files.directories.key())?;
+        let key = Arc::new(DiskKey::load(&files.directories.key())?);
         let Some(assignment) = stored_assignment::load(&files.directories.assignment(), &key, |_| true)? else {
             return Ok(Vec::new());
         };

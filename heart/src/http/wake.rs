@@ -3,11 +3,11 @@
 use std::io;
 
 use axum::Router;
-use axum::extract::{Path, Request, State};
+use axum::extract::{Path, Query, Request, State};
 use axum::http::StatusCode;
 use axum::routing::post;
 use common::id::InstanceId;
-use common::routing_table::WAKE_PATH;
+use common::routing_table::{WAKE_PATH, WakeQuery, WakeReason};
 use node::Gate;
 use node::dialer::local;
 use node::tls::PeerIdentity;
@@ -49,6 +49,7 @@ pub(super) fn routes(gate: Gate, executor: &Executor) -> (Router, mpsc::Receiver
 async fn wake(
     State((gate, requests)): State<(Gate, mpsc::Sender<WakeRequest>)>,
     Path(instance): Path<InstanceId>,
+    Query(WakeQuery { reason }): Query<WakeQuery>,
     request: Request,
 ) -> StatusCode {
     if request.extensions().get::<PeerIdentity>().is_none() && !gate.admits(None, request.headers()) {
@@ -57,7 +58,7 @@ async fn wake(
 
     let (reply, response) = oneshot::channel();
     // If the main loop has ended, `reply` is dropped.
-    drop(requests.send(WakeRequest { instance, reply }).await);
+    drop(requests.send(WakeRequest { instance, reason, reply }).await);
     match response.await {
         Ok(true) => StatusCode::NO_CONTENT,
         Ok(false) => StatusCode::CONFLICT,
@@ -68,7 +69,7 @@ async fn wake(
 async fn wake_locally(mut client: UnixStream, requests: mpsc::Sender<WakeRequest>) -> io::Result<()> {
     let (reply, response) = oneshot::channel();
     let instance = InstanceId(client.read_u64().await?);
-    let is_queued = requests.send(WakeRequest { instance, reply }).await.is_ok();
+    let is_queued = requests.send(WakeRequest { instance, reason: WakeReason::Request, reply }).await.is_ok();
     if is_queued && response.await == Ok(true) {
         client.write_u8(1).await?;
     }

@@ -285,7 +285,7 @@ impl LocalInstance {
             is_over_quota: false,
             expects_restart: false,
             clear_reason: None,
-            awake: WakeState { last_request: None, until: None },
+            awake: WakeState { last_request: None, last_work: None, until: None },
             resumption: None,
         }
     }

@@ -23,6 +23,7 @@ use crate::firewall::{Family, Firewall, RuleChanges};
 use crate::machine::addresses::own_addresses;
 use crate::machine::directories::{Directories, WorkDirectory};
 use crate::machine::listening::DNS_PORT;
+use crate::runtimes::server::sleep_links::pass_permission_on;
 use crate::runtimes::server::{direct, pass_settings_on};
 use crate::sandbox::Mount;
 
@@ -147,9 +148,10 @@ pub(crate) async fn follow(directories: Directories, mut assignments: Assignment
             continue;
         };
 
-        for assigned in &assignment.instances {
+        for assigned in assignment.instances.iter().filter(|assigned| assigned.is_server) {
             let directory = directories.instance(assigned.id);
-            if let Err(error) = pass_settings_on(assigned, &directory) {
+            let passed = pass_settings_on(assigned, &directory).and_then(|()| pass_permission_on(assigned, &directory));
+            if let Err(error) = passed {
                 tracing::warn!(instance = %assigned.id, %error, "could not give a database its settings: trying again");
             }
             if let Err(error) = direct::follow_assignment(assigned, &directory) {

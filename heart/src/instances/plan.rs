@@ -56,7 +56,7 @@ enum DesiredState {
 /// Lists what to do, ordered by ID, first for instances and then for builds.
 pub fn plan(assignment: &Assignment, local: &Local, now: Moment) -> Vec<HeartAction> {
     let assigned: BTreeMap<InstanceId, &AssignedInstance> =
-        assignment.instances.iter().map(|instance| (instance.id, instance)).collect();
+        assignment.instances.iter().map(|instance| (instance.id, &**instance)).collect();
 
     let instance_actions = local.instances.iter().filter_map(|(id, actual)| {
         let desired = desired_state(assigned.get(id).copied(), actual, local);

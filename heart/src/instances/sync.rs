@@ -15,6 +15,7 @@ use common::assignment::{AssignedInstance, Assignment};
 use common::fence::{FenceReport, LeaseState};
 use common::grace::{SHORT_GRACE, ShorteningReason};
 use common::id::{InstanceId, JobId};
+use common::routing_table::WakeReason;
 use common::time::Span;
 use node::tls::wall_clock;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -49,6 +50,7 @@ const HOUSEKEEPING_INTERVAL: Span = Span::seconds(60 * 60);
 #[derive(Debug)]
 pub(crate) struct WakeRequest {
     pub(crate) instance: InstanceId,
+    pub(crate) reason: WakeReason,
     /// The channel for the answer: true if the instance runs.
     pub(crate) reply: oneshot::Sender<bool>,
 }
@@ -124,7 +126,7 @@ impl MainLoop {
                 Ok(()) = is_crowded.changed() => self.housekeeping.plan(self.clock.now()),
                 Some(event) = self.events.recv() => self.handle_events(event),
                 Some(request) = self.wake_requests.recv() => {
-                    self.local.record_request(request.instance, self.clock.now());
+                    self.local.record_request(request.instance, request.reason, self.clock.now());
                     waiting_wakes.push(request);
                 }
                 () = tokio::time::sleep_until(wakeup) => {}
@@ -304,7 +306,7 @@ impl MainLoop {
 
         match action {
             HeartAction::LayOut(id) => {
-                let Some(assigned) = find(assignment, id) else {
+                let Some(assigned) = assignment.instance(id) else {
                     return;
                 };
                 self.local.begin_lay_out(id);
@@ -312,7 +314,7 @@ impl MainLoop {
                 self.executor.lay_out(assigned.clone(), cancelled);
             }
             HeartAction::Launch(id) => {
-                let Some(assigned) = find(assignment, id) else {
+                let Some(assigned) = assignment.instance(id) else {
                     return;
                 };
                 self.launch(assigned, now);
@@ -459,8 +461,4 @@ impl MainLoop {
             .collect();
         self.executor.begin_housekeeping(instances, assignment);
     }
-}
-
-fn find(assignment: &Assignment, id: InstanceId) -> Option<&AssignedInstance> {
-    assignment.instances.iter().find(|assigned| assigned.id == id)
 }

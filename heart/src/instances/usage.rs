@@ -24,7 +24,7 @@ use crate::instances::snapshot::Usages;
 use crate::machine::directories::{Directories, LAYER_FILES, WorkDirectory};
 use crate::process::shim::{ProcessRecord, StoredSpecification};
 use crate::records;
-use crate::sandbox::{Files, Group, Sandbox};
+use crate::sandbox::{Files, ProcessorClock, Sandbox};
 
 /// Short enough to show what happens during a deployment.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
@@ -70,6 +70,7 @@ struct WatchedRun {
     /// `None` if the run has no sandbox.
     sandbox: Option<Sandbox>,
     directory: WorkDirectory,
+    clock: Option<ProcessorClock>,
     /// The run's processor time in microseconds, and when it was read.
     last_sample: Option<(u64, Instant)>,
     /// The run's processor time in microseconds at the beginning of the current period of activity.
@@ -189,6 +190,7 @@ fn sync_runs(runs: &mut BTreeMap<InstanceId, WatchedRun>, reports: &[InstanceRep
                 may_have_written: true,
                 sandbox: stored.ok().and_then(|stored| stored.specification.sandbox),
                 directory,
+                clock: None,
                 last_sample: None,
                 time_before_period: None,
                 usage: Usage::default(),
@@ -235,7 +237,9 @@ impl WatchedRun {
     /// Updates the use of the processor. Returns false only if it is known that there was none.
     fn sample_processor(&mut self) -> bool {
         let group = self.sandbox.as_ref().and_then(|sandbox| sandbox.group.as_ref());
-        let Some(total) = group.and_then(Group::processor_time) else {
+        self.clock = self.clock.take().or_else(|| group?.processor_clock());
+        let Some(total) = self.clock.as_ref().and_then(ProcessorClock::read) else {
+            self.clock = None;
             return true;
         };
         let now = Instant::now();

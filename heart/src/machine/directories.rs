@@ -1,7 +1,7 @@
 //! The paths of all files in the heart's data directory.
 //!
 //! ```text
-//! <data>/journal.redb, assignment.json, assignment.new.json, secrets.key, lease, lock, reserve, log-drains.json
+//! <data>/journal.redb, assignment.json, assignment.changes, secrets.key, lease, lock, reserve, log-drains.json
 //! <data>/packages/<digest>/{tree,about.json,application}   <data>/packages/partial/…
 //! <data>/trees/<version>-<digest>-<user>, <data>/packed/<application>
 //! <data>/instances/<id>/{tree,layer,run,startup,keep,keep.json,log,tmp,bin}, or `code` in place of `tree` and `layer`
@@ -276,6 +276,11 @@ impl Directories {
 
     pub(crate) fn instance(&self, id: InstanceId) -> WorkDirectory {
         WorkDirectory::at(self.instances().join(id.to_string()))
+    }
+
+    /// Has a file with the ID of each instance whose queue of connections is full in its own network.
+    pub(crate) fn overload_markers(&self) -> PathBuf {
+        self.root.join("overloaded")
     }
 
     /// The directories that were set aside because of a damaged record. Only an administrator deletes them.

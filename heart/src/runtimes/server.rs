@@ -31,7 +31,8 @@ mod upgrade;
 use std::env;
 use std::fs::{self, File};
 use std::io::{self, Seek as _, SeekFrom, Write as _};
-use std::net::{SocketAddr, TcpStream};
+use std::net::{Ipv4Addr, SocketAddr, TcpStream};
+use std::os::unix::fs::symlink;
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode, Stdio};
@@ -39,17 +40,20 @@ use std::process::{Command, ExitCode, Stdio};
 use common::manifest::service::settings::{AssignedSettings, SETTINGS_VARIABLE};
 use common::secret::Secret;
 use common::server_copies::{EXIT_NEEDS_DUMP, EXIT_NO_SPACE};
+use common::time::Timestamp;
 use host::remove_if_present;
 use rustix::fs::{FlockOperation, MemfdFlags, flock, memfd_create};
 use rustix::io::{FdFlags, fcntl_setfd};
 use rustix::process::Signal;
 use serde_json::Value;
 
+use self::sleep::obstacles::{ObstacleSearch, SleepCheck};
 use super::Language;
 
 pub(crate) use self::missing::watch_programs;
 pub(crate) use self::postgres::icu_version;
 pub(crate) use self::redis::valkey_version;
+pub(crate) use self::sleep::links as sleep_links;
 pub(crate) use self::supervisor::direct;
 pub use self::supervisor::force::LeasedPrimary;
 pub(crate) use self::supervisor::settings::pass_on as pass_settings_on;
@@ -83,6 +87,10 @@ pub struct ServerKind {
     stop_signal: Signal,
     /// Asks the server whether it still refuses queries. None if it answers no client before it is ready.
     is_loading: Option<fn(&TcpStream, &Secret) -> io::Result<bool>>,
+    /// Asks the server whether anything keeps it awake.
+    sleep_obstacle: fn(&SleepCheck) -> ObstacleSearch,
+    /// Reads the last change from the files of a stopped server. None if they do not show it.
+    last_change: Option<fn(&Path) -> io::Result<Timestamp>>,
 }
 
 /// All kinds of servers.
@@ -115,6 +123,7 @@ pub fn main() -> ExitCode {
         Some(("copy", arguments)) => (copies::run(arguments), ""),
         Some(("dump", arguments)) => (dump::run(arguments), ""),
         Some(("end-abandoned", [port])) => (abandoned::end(port), ""),
+        Some(("grow", arguments)) => (mariadb::growth::run(arguments), "could not watch the server's size: "),
         Some(("replay", arguments)) => (replay::run(arguments), "could not replay the archive: "),
         Some(("task", arguments)) => (upgrade::run(arguments), ""),
         _ => (start(), "could not run the server: "),
@@ -147,6 +156,9 @@ fn start() -> io::Result<()> {
     }
 
     let lock = lock(&settings.data, FlockOperation::NonBlockingLockExclusive)?;
+    if settings.relayed.is_none() {
+        sleep::links::withdraw_status()?;
+    }
     (kind.run)(ServerSettings { lock: Some(lock.try_clone()?), ..settings })
 }
 
@@ -155,6 +167,25 @@ fn execute(mut command: Command) -> io::Result<()> {
     let error = command.env_remove(PASSWORD_VARIABLE).env_remove("PM_SERVICES").exec();
     let program = command.get_program().display().to_string();
     Err(io::Error::new(error.kind(), format!("{program}: {error}")))
+}
+
+/// A command for this program, whose file may have been replaced since it started.
+fn this_program() -> Command {
+    let mut command = Command::new("/proc/self/exe");
+    command.arg0("pm");
+    command
+}
+
+/// Gives a link this target, without a moment in which it is missing.
+fn replace_link(link: &Path, target: &str) -> io::Result<()> {
+    if fs::read_link(link).is_ok_and(|present| present == Path::new(target)) {
+        return Ok(());
+    }
+
+    let partial = link.with_extension("partial");
+    remove_if_present(&partial)?;
+    symlink(target, &partial)?;
+    fs::rename(partial, link)
 }
 
 /// Takes a lock that this process and all its descendants hold.
@@ -206,9 +237,9 @@ impl ServerSettings {
         })
     }
 
-    /// The port on which the server itself listens.
-    fn own_port(&self) -> u16 {
-        self.relayed.map_or(self.port, |address| address.port())
+    /// The address at which this sandbox reaches the server itself.
+    fn own_address(&self) -> SocketAddr {
+        self.relayed.unwrap_or_else(|| (Ipv4Addr::LOCALHOST, self.port).into())
     }
 
     /// The server's data directory. If it does not exist, `create` creates it under another name, and it is renamed
@@ -236,13 +267,18 @@ fn input(text: &str) -> io::Result<Stdio> {
 
 /// Runs a program to its end. If it fails, the error contains its output.
 fn run(command: &mut Command) -> io::Result<()> {
+    output_of(command).map(drop)
+}
+
+/// Like [`run`], but returns what the program has printed.
+fn output_of(command: &mut Command) -> io::Result<String> {
     let name = command.get_program().display().to_string();
     let ended = command
         .env_remove(PASSWORD_VARIABLE)
         .output()
         .map_err(|error| io::Error::new(error.kind(), format!("{name}: {error}")))?;
     if ended.status.success() {
-        return Ok(());
+        return Ok(String::from_utf8_lossy(&ended.stdout).into_owned());
     }
 
     let output = [ended.stdout, ended.stderr].concat();

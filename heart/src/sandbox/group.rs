@@ -12,7 +12,7 @@ mod memory;
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io;
-use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
+use std::os::unix::fs::{FileExt as _, MetadataExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant, SystemTime};
 
@@ -117,6 +117,24 @@ fn version(paths: &BTreeMap<String, PathBuf>) -> u32 {
     if paths.contains_key("") { 2 } else { 1 }
 }
 
+/// The processor time of a group. Its file stays open, because opening costs ten times as much as reading.
+#[derive(Debug)]
+pub(crate) struct ProcessorClock {
+    file: File,
+    is_unified: bool,
+}
+
+impl ProcessorClock {
+    /// The time in microseconds; none if the group was removed.
+    pub(crate) fn read(&self) -> Option<u64> {
+        // The total is in the first line.
+        let mut bytes = [0; 64];
+        let length = self.file.read_at(&mut bytes, 0).ok()?;
+        let text = str::from_utf8(bytes.get(..length)?).ok()?;
+        if self.is_unified { Some(field(text, "usage_usec")) } else { Some(text.trim().parse::<u64>().ok()? / 1000) }
+    }
+}
+
 impl Group {
     /// Creates the group and sets its limits.
     pub(crate) fn create(&self, limits: &Limits) -> io::Result<()> {
@@ -187,16 +205,11 @@ impl Group {
         used_memory(self.path("memory")?, version(&self.places))
     }
 
-    /// The processor time that its processes have used, in microseconds.
-    pub(crate) fn processor_time(&self) -> Option<u64> {
-        let path = self.path(ACCOUNTING_CONTROLLER)?;
-        if version(&self.places) == 2 {
-            let text = fs::read_to_string(path.join("cpu.stat")).ok()?;
-            return Some(field(&text, "usage_usec"));
-        }
-
-        let nanoseconds = read_u64(&path.join("cpuacct.usage"))?;
-        Some(nanoseconds / 1000)
+    /// Opens the count of the processor time that the group's processes have used.
+    pub(crate) fn processor_clock(&self) -> Option<ProcessorClock> {
+        let is_unified = version(&self.places) == 2;
+        let name = if is_unified { "cpu.stat" } else { "cpuacct.usage" };
+        Some(ProcessorClock { file: File::open(self.path(ACCOUNTING_CONTROLLER)?.join(name)).ok()?, is_unified })
     }
 
     /// How often limits stopped the group's processes since it was created.

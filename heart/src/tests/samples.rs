@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use common::application::{HealthSpec, Limits, Program, RuntimeSpec, ShellScript, StopSpec};
 use common::assignment::{AssignedBuild, AssignedInstance, AssignedRun, Assignment, PackageReference, Subject};
+use common::changes::Continuity;
 use common::digest::Digest;
 use common::id::{
     ApplicationId, ApplicationName, Generation, InstanceId, InstanceTypeName, JobId, NodeId, PluginName, VersionId,
@@ -38,7 +39,8 @@ pub(crate) fn assignment(instances: Vec<AssignedInstance>) -> Assignment {
         node: NodeId(1),
         term: 1,
         generation: Generation(1),
-        instances,
+        continuity: Continuity::default(),
+        instances: instances.into_iter().map(Into::into).collect(),
         builds: Vec::new(),
         commands: Vec::new(),
         deleted_applications: Vec::new(),

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use common::assignment::{AssignedInstance, NewerTool};
+use common::shared::Shared;
 use common::toolchain::{Tool, range};
 use host::Interval;
 use tokio::sync::watch;
@@ -43,7 +44,11 @@ pub(crate) fn watch_updates(executor: &Executor, assignments: Assignments) -> wa
     receiver
 }
 
-async fn find_newer(heart: &Executor, instances: &[AssignedInstance], earlier_updates: &[NewerTool]) -> Vec<NewerTool> {
+async fn find_newer(
+    heart: &Executor,
+    instances: &[Shared<AssignedInstance>],
+    earlier_updates: &[NewerTool],
+) -> Vec<NewerTool> {
     let mut versions_by_tool = BTreeMap::new();
     let mut updates = Vec::new();
     for instance in instances {

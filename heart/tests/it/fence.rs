@@ -50,7 +50,7 @@ async fn older_term_is_still_refused_after_a_heart_restart() {
     let server = node.server(1);
     node.pacemaker.assign(|assignment| {
         assignment.term = 5;
-        assignment.instances = vec![server.clone()];
+        assignment.instances = vec![server.clone().into()];
     });
     let running = node.wait_for_state(1, InstanceState::Running).await;
 
@@ -86,7 +86,7 @@ async fn another_clusters_assignment_is_refused_whatever_its_generation() {
     let server = node.server(1);
     node.pacemaker.assign(|assignment| {
         assignment.cluster = "ours".to_owned();
-        assignment.instances = vec![server.clone()];
+        assignment.instances = vec![server.clone().into()];
     });
     let running = node.wait_for_state(1, InstanceState::Running).await;
     let reported = || (node.pacemaker.memory().cluster == "ours").then_some(());
@@ -213,7 +213,7 @@ async fn leaderless_pacemaker_does_not_keep_exclusive_instances_running() {
 
     let before = node.pacemaker.memory().assignments;
     let worker = node.worker(3, "exec sleep 1000");
-    node.pacemaker.assign(|assignment| assignment.instances.push(worker));
+    node.pacemaker.assign(|assignment| assignment.instances.push(worker.into()));
     let assigned = || (node.pacemaker.memory().assignments > before).then_some(());
     eventually("an assignment is given", assigned, String::new).await;
     let process_record = node.instance_directory(3).join("run/process.json");

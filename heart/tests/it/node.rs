@@ -104,13 +104,12 @@ impl Node {
         self.directory.path().join("heart")
     }
 
-    /// The assignment that the next heart would begin with, as it is on disk.
+    /// The assignment that the next heart would begin with, as JSON.
     pub(crate) fn stored_assignment(&self) -> Option<String> {
-        let names = ["assignment.new.json", "assignment.json"];
-        names.into_iter().map(|name| self.data().join(name)).find_map(|path| {
-            let key = node::DiskKey::load(&self.data().join("secrets.key")).unwrap();
-            String::from_utf8(key.open(fs::read(path).ok()?).ok()?).ok()
-        })
+        let key = node::DiskKey::load(&self.data().join("secrets.key")).unwrap();
+        let journal = node::ChangeJournal::new(self.data().join("assignment.json"), Some(key.into()));
+        let assignment: common::assignment::Assignment = common::changes::replay(journal.read().ok()?)?;
+        serde_json::to_string(&assignment).ok()
     }
 
     pub(crate) fn instance_directory(&self, id: u64) -> PathBuf {

@@ -16,6 +16,7 @@ use common::api::{LOG_OFFSET, UPLOAD_OFFSET, jobs, nodes, packages};
 use common::assignment::{
     AssignedBuild, AssignedInstance, Assignment, BuildState, HeartReport, InstanceReport, PackageReference, Report,
 };
+use common::changes::Continuity;
 use common::digest::Digest;
 use common::id::{Generation, InstanceId, JobId, NodeId};
 use common::parts::PartList;
@@ -84,6 +85,7 @@ impl Pacemaker {
         let address = listener.local_addr().unwrap();
 
         let empty = Assignment {
+            continuity: Continuity::default(),
             cluster: String::new(),
             node_ttl: Span(0),
             node: NODE,
@@ -179,7 +181,7 @@ impl Pacemaker {
 
     /// Assigns exactly these instances.
     pub(crate) fn assign_instances(&self, instances: Vec<AssignedInstance>) -> Generation {
-        self.assign(|assignment| assignment.instances = instances)
+        self.assign(|assignment| assignment.instances = instances.into_iter().map(Into::into).collect())
     }
 
     /// Assigns exactly these builds.

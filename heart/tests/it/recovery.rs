@@ -183,7 +183,7 @@ async fn heart_without_an_assignment_keeps_its_processes_until_it_gets_one() {
 
     node.stop().await;
     node.pacemaker.stop();
-    for name in ["assignment.json", "assignment.new.json"] {
+    for name in ["assignment.json", "assignment.changes"] {
         fs::write(node.data().join(name), "broken").unwrap();
     }
     // According to the files on disk, the second instance has not passed its start check.
@@ -203,11 +203,14 @@ async fn heart_without_an_assignment_keeps_its_processes_until_it_gets_one() {
 #[tokio::test(flavor = "multi_thread")]
 async fn failed_assignment_write_is_retried_later() {
     let node = Node::started().await;
-    let obstacles = ["assignment.partial", "assignment.new.partial"].map(|name| node.data().join(name));
+    let changes = node.data().join("assignment.changes");
+    let is_flushed = || fs::metadata(&changes).is_ok_and(|file| file.len() == 0).then_some(());
+    eventually("the first assignment is flushed", is_flushed, String::new).await;
+    // Directories with these names prevent both writes.
+    fs::remove_file(&changes).unwrap();
+    let obstacles = [changes, node.data().join(format!("assignment.json.{}.partial", std::process::id()))];
     for obstacle in &obstacles {
-        // The name is taken for a moment while the first assignment is stored.
-        let placed = || fs::create_dir(obstacle).ok();
-        eventually("the obstacle is in place", placed, String::new).await;
+        fs::create_dir(obstacle).unwrap();
     }
     node.pacemaker.assign_instances(vec![node.worker(1, "exec sleep 1000")]);
     node.wait_for_state(1, InstanceState::Running).await;
@@ -269,7 +272,7 @@ async fn stale_assignment_is_ignored() {
 
     let generation = node.pacemaker.assign(|assignment| {
         assignment.term = 1;
-        assignment.instances = vec![node.server(1), node.server(2)];
+        assignment.instances = vec![node.server(1).into(), node.server(2).into()];
     });
     node.wait_for_state(2, InstanceState::Running).await;
 

@@ -41,7 +41,7 @@ async fn wait_for_reports(node: &Node, times: usize) {
 async fn assert_unaffected(node: &Node, running: &[InstanceReport], new_id: u64) {
     let started = Instant::now();
     let server = node.server(new_id);
-    node.pacemaker.assign(|assignment| assignment.instances.push(server));
+    node.pacemaker.assign(|assignment| assignment.instances.push(server.into()));
     node.wait_for_state(new_id, InstanceState::Running).await;
     // Waiting out a watch would take half a minute, and longer with a pacemaker that hangs.
     assert!(started.elapsed() < Duration::from_secs(15));

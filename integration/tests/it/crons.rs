@@ -5,6 +5,7 @@ mod commands;
 mod death;
 mod metacharacters;
 mod minute;
+mod sleep;
 
 use std::time::Duration;
 

@@ -24,6 +24,7 @@ mod restores;
 mod room;
 pub(crate) mod servers;
 mod settings;
+mod sleep;
 mod slowness;
 mod storage;
 mod supervisors;

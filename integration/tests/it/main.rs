@@ -31,6 +31,8 @@ mod crons;
 #[cfg(test)]
 mod current_project;
 #[cfg(test)]
+mod customer_domains;
+#[cfg(test)]
 mod databases;
 #[cfg(test)]
 mod death;

@@ -48,6 +48,7 @@ async fn outsider_client(cluster: &NamespaceCluster) -> Result<Client> {
         role: UserRole::Admin,
         workspace: Some(WorkspaceStub::parse("other")?),
         other_workspaces: Vec::new(),
+        domains_only: false,
         application: None,
         whole_cluster: false,
         ttl: None,

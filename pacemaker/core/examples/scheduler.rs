@@ -32,9 +32,10 @@ use pacemaker_core::command::{
 use pacemaker_core::lookups::jobs;
 use pacemaker_core::node_reports::{NodeReport, NodeReports};
 use pacemaker_core::records::cluster::ClusterSettings;
+use pacemaker_views::changes::Follower;
 use pacemaker_views::instances::assignment;
 use pacemaker_views::plan::Planner;
-use pacemaker_views::routes::table::routes_since;
+use pacemaker_views::routes::table::route_changes;
 
 /// Failure domains; as many as a cell of 5,000 nodes has racks.
 const ZONE_COUNT: u64 = 50;
@@ -276,7 +277,8 @@ impl Bench {
                 }
                 self.report_heart(node, reports);
 
-                let routes_before = self.state.routes_generation();
+                let router =
+                    Follower { known: route_changes(&self.state, Follower::default()).continuity.basis, source: 0 };
                 let started = Instant::now();
                 let mut applying = Duration::ZERO;
                 loop {
@@ -295,7 +297,7 @@ impl Bench {
                 std::hint::black_box(assignment::assignment(&self.state, node, 1));
                 spent[2].push(started.elapsed());
                 let started = Instant::now();
-                self.show_routes(routes_before);
+                std::hint::black_box(route_changes(&self.state, router));
                 spent[3].push(started.elapsed());
             }
         }
@@ -327,12 +329,6 @@ impl Bench {
         }
 
         (cpu_seconds() - started) * 1e6 / as_f64(ticks)
-    }
-
-    fn show_routes(&self, after: Generation) {
-        for (_, routes) in routes_since(&self.state, after) {
-            std::hint::black_box(routes.clone());
-        }
     }
 }
 

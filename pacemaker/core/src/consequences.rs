@@ -13,6 +13,7 @@ use crate::data::settle::settle_data_jobs;
 use crate::definition::restore_hold::settle_holds;
 use crate::job_steps;
 use crate::job_steps::transfer::advance_transfers;
+use crate::managed_servers::sleep::renew_sleeping_servers;
 use crate::network::peers::renew_peers;
 use crate::procedures::advance_procedures;
 use crate::protection::points::expire_points;
@@ -44,6 +45,10 @@ pub(crate) fn finish(mut change: Transition<'_>) {
     for id in change.take_rerouted() {
         finish_routes(&mut change, id);
         renew_peers(&mut change, id);
+    }
+
+    for id in change.touched_applications() {
+        renew_sleeping_servers(&mut change, id);
     }
 
     change.finish_applications();

@@ -110,6 +110,8 @@ pub const OFFERS_MAX: usize = 200;
 /// Certificates of hostnames, of about 6 kB each, which every router has: one for each application, and half as many
 /// again.
 pub const CERTIFICATES_MAX: usize = 15_000;
+/// Domains that are added to one application: those of the customers of a product. Each has a route on every router.
+pub const DOMAINS_MAX: usize = 2_000;
 /// Pull requests of one repository that wait for a deployment or removal: enough for a busy afternoon.
 pub const PENDING_PULL_REQUESTS_MAX: usize = 100;
 /// Pull requests that are remembered per application, with or without a preview: those of a few busy weeks.

@@ -6,6 +6,7 @@
 //! it to its node. It only changes together with its service.
 
 pub mod settings;
+pub(crate) mod sleep;
 
 use std::collections::BTreeSet;
 

@@ -26,6 +26,7 @@ pub mod rules;
 pub mod server_settings;
 pub mod services;
 pub mod settings;
+pub mod shared_map;
 pub mod updates;
 pub mod upgrades;
 pub mod usage;

@@ -18,6 +18,7 @@ use common::node::{Node, NodeState, Role};
 use common::protocol::{Feature, ProtocolVersion};
 use common::routing_table::Route;
 use common::settings::VariableName;
+use common::shared::Shared;
 use common::workspace::Workspace;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize};
@@ -41,6 +42,7 @@ use crate::records::procedures::Procedure;
 use crate::records::protection::Approvals;
 use crate::records::services::{Offers, RetainedBucket, ServiceReference};
 use crate::records::settings::{Registry, Sealed};
+use crate::records::shared_map::SharedMap;
 use crate::records::usage::UsageLedger;
 use crate::records::users::{AccessToken, Change, Users};
 use crate::replay::ReplayRule;
@@ -88,17 +90,17 @@ pub struct State {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) removed_nodes: BTreeMap<NodeId, NodeRecord>,
     /// Packages that are stored and verified, by digest.
-    pub(crate) packages: BTreeMap<Digest, PackageRecord>,
+    pub(crate) packages: Shared<BTreeMap<Digest, PackageRecord>>,
     /// By id.
-    pub(crate) applications: BTreeMap<ApplicationId, Application>,
+    pub(crate) applications: SharedMap<ApplicationId, Application>,
     /// By id.
-    pub(crate) instances: BTreeMap<InstanceId, Instance>,
+    pub(crate) instances: SharedMap<InstanceId, Instance>,
     /// By id.
-    pub(crate) jobs: BTreeMap<JobId, JobRecord>,
+    pub(crate) jobs: SharedMap<JobId, JobRecord>,
     /// The owner of each hostname and wildcard, for every name of every kept version.
     pub(crate) claims: BTreeMap<String, ApplicationId>,
     /// The routing table, by application, so that a change recomputes only one part.
-    pub(crate) table: BTreeMap<ApplicationId, BTreeMap<String, Route>>,
+    pub(crate) table: SharedMap<ApplicationId, BTreeMap<String, Route>>,
     /// The log index of the last change to `table`.
     pub(crate) routes_generation: Generation,
     /// The log index of the last change to each application's part of `table`.
@@ -118,7 +120,7 @@ pub struct State {
     pub(crate) changed_nodes: BTreeSet<(Generation, NodeId)>,
     /// Runs of crons by number.
     #[serde(default)]
-    pub(crate) cron_runs: BTreeMap<RunId, CronRun>,
+    pub(crate) cron_runs: Shared<BTreeMap<RunId, CronRun>>,
     /// The index of due runs.
     #[serde(default)]
     pub(crate) cron_index: CronIndex,
@@ -151,7 +153,7 @@ pub struct State {
     pub(crate) final_backups: Vec<FinalBackup>,
     /// The certificates of hostnames.
     #[serde(default, skip_serializing_if = "Certificates::is_empty")]
-    pub(crate) certificates: Certificates,
+    pub(crate) certificates: Shared<Certificates>,
     /// Channels for notifications, and their messages.
     #[serde(default, skip_serializing_if = "Notifications::is_empty")]
     pub(crate) notifications: Notifications,
@@ -163,7 +165,7 @@ pub struct State {
     pub(crate) registries: BTreeMap<WorkspaceId, BTreeMap<String, Registry>>,
     /// The resources that applications have used.
     #[serde(default, skip_serializing_if = "UsageLedger::is_empty")]
-    pub(crate) usage: UsageLedger,
+    pub(crate) usage: Shared<UsageLedger>,
     /// The audit log, newest last.
     #[serde(default, skip_serializing_if = "VecDeque::is_empty")]
     pub(crate) changes: VecDeque<Change>,
@@ -318,12 +320,12 @@ impl State {
     }
 
     /// All applications by ID.
-    pub fn applications(&self) -> &BTreeMap<ApplicationId, Application> {
+    pub fn applications(&self) -> &SharedMap<ApplicationId, Application> {
         &self.applications
     }
 
     /// All instances by ID.
-    pub fn instances(&self) -> &BTreeMap<InstanceId, Instance> {
+    pub fn instances(&self) -> &SharedMap<InstanceId, Instance> {
         &self.instances
     }
 

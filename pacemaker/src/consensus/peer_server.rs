@@ -121,6 +121,7 @@ impl Service {
             Request::Report(report) => match self.leader.report_locally(*report).await {
                 Ok(ReportReceipt::Received) => PeerResponse::Done,
                 Ok(ReportReceipt::RouterCutOff) => PeerResponse::RouterCutOff,
+                Ok(ReportReceipt::WholeNeeded) => PeerResponse::WholeReportNeeded,
                 Err(error) => self.refuse(&error),
             },
             Request::Sightings => match self.leader.local_reports().await {

@@ -8,4 +8,5 @@ pub(super) mod reading;
 pub(super) mod releases;
 pub(super) mod storage;
 pub(super) mod test_restore;
+mod unchanged;
 pub(super) mod upkeep;

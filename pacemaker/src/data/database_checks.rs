@@ -5,6 +5,7 @@ use std::io;
 use std::time::Duration;
 
 use common::id::{ApplicationId, ServiceName};
+use common::server_sleep::ServerSleep;
 use common::time::Span;
 use node::tls::wall_clock;
 use pacemaker_core::State;
@@ -13,7 +14,7 @@ use pacemaker_core::data::restores::dropped::last_order_if_idle;
 use pacemaker_core::lookups::copies;
 use pacemaker_core::records::services::ServiceReference;
 use pacemaker_views::data::restores::dropped;
-use pacemaker_views::managed_servers::sleep::may_sleep;
+use pacemaker_views::managed_servers::sleep::sleeps_whenever_idle;
 
 use super::BackupRunner;
 use super::client::result;
@@ -51,7 +52,7 @@ impl Duty for DatabaseChecks {
         let recently_failed = dropped::recently_failed(state, AFTER_FAILURE, wall_clock());
         let checks = dropped::sql_databases(state).filter_map(|(application, service)| {
             let has_failed = recently_failed.contains(&application);
-            if may_sleep(state, application, service) && !has_failed {
+            if sleeps_whenever_idle(state, application, service) && !has_failed {
                 return None;
             }
 
@@ -65,6 +66,9 @@ impl Duty for DatabaseChecks {
     async fn attempt(&self, check: &mut DatabaseCheck) -> AttemptOutcome {
         let DatabaseCheck { application, service, delay } = check;
         host::delay(*delay).await;
+        if *delay != SHORT_INTERVAL && self.0.server_sleep(*application, service).await != ServerSleep::Awake {
+            return AttemptOutcome::Done;
+        }
         if let Err(error) = self.check(*application, service).await {
             tracing::debug!(%application, %service, %error, "could not check a database");
         }

@@ -127,8 +127,7 @@ impl Autoscaling {
 
     async fn measure(&self, by: Option<SeriesGrouping>, nodes: &[Node]) -> Arc<MergedStatistics> {
         let seconds = WINDOW.duration().as_secs();
-        let subjects =
-            StatisticsRequest { window: Window::recent(seconds, seconds, wall_clock()), by, application: None };
+        let subjects = StatisticsRequest::new(Window::recent(seconds, seconds, wall_clock()), by, None);
         self.statistics.query(subjects, nodes.to_vec()).await
     }
 }

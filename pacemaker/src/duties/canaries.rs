@@ -67,11 +67,11 @@ impl Canaries {
     async fn compare(&self, application: ApplicationId, canary: Canary) -> Option<String> {
         let age = self.replica.now().since(canary.since).min(WINDOW);
         let seconds = age.duration().as_secs().checked_sub(STATISTICS_LAG).filter(|seconds| *seconds > 0)?;
-        let subjects = StatisticsRequest {
-            window: Window::recent(seconds, 1, wall_clock()),
-            by: Some(SeriesGrouping::Version),
-            application: Some(application),
-        };
+        let subjects = StatisticsRequest::new(
+            Window::recent(seconds, 1, wall_clock()),
+            Some(SeriesGrouping::Version),
+            Some(application),
+        );
 
         let mut nodes = self.replica.read(State::nodes);
         nodes.retain(|node| matches!(node.state, NodeState::Active | NodeState::Draining));

@@ -13,6 +13,7 @@ mod acme;
 pub(crate) mod dns;
 mod hostname;
 mod http;
+mod lanes;
 mod limits;
 pub(crate) mod lookup;
 pub(crate) mod own;
@@ -33,12 +34,12 @@ use pacemaker_core::records::certificates::{Account, Acme, Authority};
 use pacemaker_raft::Proposer;
 use pacemaker_views::certificates::due::{due_certificates, obsolete_certificates};
 use parking_lot::Mutex;
-use tokio::sync::Semaphore;
 
 use crate::context::ClusterContext;
 
 use self::acme::CreatedAccount;
 pub(crate) use self::acme::read_eab_key;
+use self::lanes::Lanes;
 use self::limits::Limits;
 pub(crate) use self::renewal_information::RenewalInformation;
 pub(crate) use self::sealed::{for_routers, generation_for_routers, seal_certificate, seal_eab_key, seal_key};
@@ -46,8 +47,6 @@ use super::runner::{AttemptOutcome, Duty};
 
 /// The name under which the account at an authority is sealed.
 const ACCOUNT_SEAL_NAME: &str = "PM_ACME";
-/// Hostnames that are looked up or signed for at once. Hostnames that wait for another attempt do not count.
-const LOOKUPS_AT_ONCE: usize = 8;
 /// The time after which certificates may have become due without a change.
 const CLOCK_INTERVAL: Span = Span::seconds(5);
 /// The pauses between two lookups of a hostname that does not lead here yet, or two requests for an account. Someone
@@ -59,7 +58,7 @@ const LOOKUP_BACKOFF: Backoff = Backoff::new(Duration::from_secs(5), Duration::f
 pub(crate) struct CertificateIssuer {
     proposer: Proposer,
     context: ClusterContext,
-    permits: Arc<Semaphore>,
+    lanes: Arc<Lanes>,
     limits: Arc<Mutex<Limits>>,
     /// The inputs of the last search for due work.
     last_inputs: Option<DueInputs>,
@@ -145,7 +144,7 @@ impl CertificateIssuer {
         Self {
             proposer: proposer.clone(),
             context: context.clone(),
-            permits: Arc::new(Semaphore::new(LOOKUPS_AT_ONCE)),
+            lanes: Arc::default(),
             limits: Arc::default(),
             last_inputs: None,
         }

@@ -290,6 +290,7 @@ impl Repositories {
             role: UserRole::Developer,
             scope,
             other_workspaces: BTreeSet::new(),
+            domains_only: false,
             expires: Some(wall_clock().after(TOKEN_TTL)),
             owner: None,
         });

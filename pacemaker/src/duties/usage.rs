@@ -86,7 +86,7 @@ impl Meter {
     pub(crate) async fn usage_between(&self, from: Timestamp, until: Timestamp, disks: &[NodeDisk]) -> Amounts {
         let minutes = until.since(from).0.div_ceil(60_000).min(POINTS_MAX);
         let window = Window { from: from.0 / 1000, step: 60, count: minutes };
-        let subjects = StatisticsRequest { window, by: Some(SeriesGrouping::Application), application: None };
+        let subjects = StatisticsRequest::new(window, Some(SeriesGrouping::Application), None);
         let measured = self.statistics.query(subjects, self.replica.read(State::nodes)).await;
 
         let mut amounts = Amounts::new();

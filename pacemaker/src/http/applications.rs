@@ -60,17 +60,19 @@ pub(crate) fn endpoints() -> Vec<Route> {
 
 async fn list(api: Arc<Api>, call: Call<(), ApplicationFilter>) -> ApiResult<Vec<ApplicationView>> {
     let filter = call.query;
-    let mut views = api.read(|state| application_views(state, api.routers));
-    // Names of applications are not case-sensitive, like the hostnames that are made from them.
-    let is_named =
-        |view: &ApplicationView| filter.name.as_ref().is_none_or(|name| name.eq_ignore_ascii_case(&view.name));
-    let is_in_workspace = |view: &ApplicationView| filter.workspace.as_ref().is_none_or(|stub| *stub == view.workspace);
-
-    api.read(|state| {
-        views.retain(|view| call.caller.has_role(state, UserRole::Viewer, Scope::Application(view.id)));
+    let mut views = api.read(|state| {
+        let workspace = filter.workspace.as_ref().map(|stub| state.workspace_by_stub(stub).map(|found| found.id));
+        let mut views = application_views(state, api.routers, |application| {
+            // Names of applications are not case-sensitive, like the hostnames that are made from them.
+            let is_named = filter.name.as_ref().is_none_or(|name| application.name.is_same(name));
+            let is_in_workspace = workspace.is_none_or(|id| id == Some(application.workspace));
+            is_named
+                && is_in_workspace
+                && call.caller.has_role(state, UserRole::Viewer, Scope::Application(application.id))
+        });
         adapt_to_caller(state, &call.caller, &mut views);
+        views
     });
-    views.retain(|view| is_in_workspace(view) && is_named(view));
 
     add_deadlines(&api, &mut views);
     // Lists of all applications do not need the reports.

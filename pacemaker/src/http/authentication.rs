@@ -193,7 +193,7 @@ impl Gate {
             }
         };
 
-        if let Err(failure) = self.authorize(&caller, &parts.path).await {
+        if let Err(failure) = self.authorize(&caller, &parts).await {
             tracing::warn!(
                 caller = caller.author().map(|author| author.name),
                 method = parts.method,
@@ -224,9 +224,10 @@ impl Gate {
     }
 
     /// Refuses a caller without the right to use this endpoint.
-    async fn authorize(&self, caller: &Caller, path: &str) -> ApiResult<()> {
+    async fn authorize(&self, caller: &Caller, parts: &RequestParts) -> ApiResult<()> {
         if let Caller::User(user) = caller {
             user.check_second_factor(self.route)?;
+            user.check_domains_only(parts.method, self.route)?;
         }
 
         let is_allowed = match (self.access, caller) {
@@ -251,7 +252,7 @@ impl Gate {
                 return Err(self.api.read(|state| user.missing_role(state, role, None)));
             }
             (Access::User(role), Caller::User(user)) => {
-                return self.authorize_user(user, role, path).await;
+                return self.authorize_user(user, role, &parts.path).await;
             }
             (Access::ViewerOrPacemaker, Caller::User(user)) => {
                 return self.authorize_user(user, UserRole::Viewer, "").await;

@@ -14,6 +14,7 @@ use pacemaker_views::routes::primary_domains::adds_first_domain;
 
 use crate::duties::certificates::lookup::{Resolution, resolve};
 use crate::http::Api;
+use crate::http::authentication::Caller;
 use crate::http::endpoint::{Call, Route, typed_route};
 use crate::http::error::{ApiResult, Failure};
 
@@ -38,8 +39,13 @@ fn find(api: &Api, application: ApplicationId) -> ApiResult<Vec<DomainView>> {
 async fn add(api: Arc<Api>, call: Call<(ApplicationId, HostPattern), NoQuery, AddDomainRequest>) -> ApiResult<()> {
     let (application, name) = call.path;
     let AddDomainRequest { instance_type, redirect_to, primary } = call.body;
+    let is_for_domains = is_for_domains(&call.caller);
+    if is_for_domains && (primary == Some(true) || is_primary(&api, application, &name)) {
+        return Err(url_is_protected());
+    }
+
     let mut command = AddDomain { application, name, instance_type, redirect_to, is_primary: primary };
-    if primary.is_none() && api.read(|state| adds_first_domain(state, &command)) {
+    if primary.is_none() && !is_for_domains && api.read(|state| adds_first_domain(state, &command)) {
         command.is_primary = Some(true);
     }
     api.submit(call.key.attach_to(Command::AddDomain(command))).await
@@ -47,8 +53,30 @@ async fn add(api: Arc<Api>, call: Call<(ApplicationId, HostPattern), NoQuery, Ad
 
 async fn remove(api: Arc<Api>, call: Call<(ApplicationId, HostPattern)>) -> ApiResult<()> {
     let (application, name) = call.path;
+    if is_for_domains(&call.caller) && is_primary(&api, application, &name) {
+        return Err(url_is_protected());
+    }
+
     let command = Command::RemoveDomain(RemoveDomain { application, name });
     api.submit(call.key.attach_to(command)).await
+}
+
+fn is_for_domains(caller: &Caller) -> bool {
+    caller.user().is_some_and(|user| user.holder.domains_only)
+}
+
+/// True for a domain that is the URL of the application's next release, or of one that it has.
+fn is_primary(api: &Api, application: ApplicationId, name: &HostPattern) -> bool {
+    api.read(|state| {
+        let Some(application) = state.applications().get(&application) else { return false };
+        let mut in_use = application.current_version().into_iter().flat_map(|version| version.primary_domains.values());
+        application.rules.primary_domains.contains(name) || in_use.any(|used| used == name)
+    })
+}
+
+/// The links in an application's mails lead to its URL, so a token for domains must not choose that.
+fn url_is_protected() -> Failure {
+    Failure::token_forbids("A token for domains cannot choose, change or remove a primary domain.".to_owned())
 }
 
 async fn check(api: Arc<Api>, call: Call<(ApplicationId, HostPattern)>) -> ApiResult<DomainChecked> {

@@ -6,7 +6,7 @@ use axum::extract::State;
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::post;
 use common::api::nodes::REPORT;
-use common::api::{CUT_OFF, DRAINING};
+use common::api::{CUT_OFF, DRAINING, ProblemCode};
 use common::assignment::Report;
 use common::id::is_other_cluster;
 use http::{HeaderValue, StatusCode};
@@ -43,6 +43,13 @@ async fn receive(State(api): State<Arc<Api>>, caller: Caller, Json(report): Json
     let record = api.read(|state| RecordRouterPorts::if_new(state, node, report.router.as_ref()?));
     let receipt =
         api.leader.report(report).await.map_err(|error| Failure::unavailable("no_leader", error.to_string()))?;
+    if receipt == ReportReceipt::WholeNeeded {
+        return Err(Failure::conflict(
+            ProblemCode::WholeReportNeeded.as_str(),
+            "The leader needs the whole report.",
+            "The report has only the changes since a report that the leader lacks; send it again with all instances.",
+        ));
+    }
     if let Some(record) = record
         && let Err(failure) = api.propose(Command::RecordRouterPorts(record)).await
     {

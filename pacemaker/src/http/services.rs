@@ -66,7 +66,7 @@ pub(crate) fn endpoints() -> Vec<Route> {
 }
 
 async fn sizes(api: Arc<Api>, call: Call<ApplicationId>) -> ApiResult<Vec<ServiceSize>> {
-    Ok(services::sizes(call.path, &api.context).await)
+    Ok(services::sizes(call.path, &api.context, &api.leader).await)
 }
 
 async fn back_up(api: Arc<Api>, call: Call<(ApplicationId, ServiceName)>) -> ApiResult<OrderAccepted> {

@@ -27,11 +27,7 @@ pub(crate) fn endpoints() -> Vec<Route> {
 
 async fn applications(api: Arc<Api>, call: Call<(), StatisticsQuery>) -> ApiResult<Statistics> {
     let by = call.query.by.unwrap_or_default();
-    let subjects = StatisticsRequest {
-        window: Window::of(&call.query, wall_clock()),
-        by: Some(by),
-        application: call.query.application,
-    };
+    let subjects = StatisticsRequest::new(Window::of(&call.query, wall_clock()), Some(by), call.query.application);
     let can_view = |state: &State, subject: &Subject| {
         let scope = Scope::Application(subject.application);
         call.caller.has_role(state, UserRole::Viewer, scope)
@@ -110,7 +106,7 @@ fn points(amounts: Option<&BTreeMap<u64, PeriodMetrics>>, window: &Window) -> Ve
 }
 
 async fn nodes(api: Arc<Api>, call: Call<(), StatisticsQuery>) -> ApiResult<NodeStatistics> {
-    let subjects = StatisticsRequest { window: Window::of(&call.query, wall_clock()), by: None, application: None };
+    let subjects = StatisticsRequest::new(Window::of(&call.query, wall_clock()), None, None);
     let nodes = api.read(State::nodes);
     let merged = api.statistics.query(subjects, nodes).await;
     Ok(NodeStatistics {

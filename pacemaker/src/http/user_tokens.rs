@@ -41,6 +41,7 @@ async fn list(api: Arc<Api>, call: Call) -> ApiResult<Vec<TokenView>> {
             workspace: None,
             other_workspaces: Vec::new(),
             application: None,
+            domains_only: false,
             created: None,
             created_by: None,
             owner: None,
@@ -66,6 +67,7 @@ fn view(state: &State, token: AccessToken) -> TokenView {
         workspace,
         other_workspaces: workspaces.collect(),
         application: if is_deleted { Some("(deleted)".to_owned()) } else { application.map(|name| name.to_string()) },
+        domains_only: token.domains_only,
         created: Some(token.created),
         created_by: token.by,
         owner: token.owner,
@@ -101,6 +103,7 @@ async fn create(api: Arc<Api>, call: Call<(), NoQuery, CreateToken>) -> ApiResul
         role: request.role,
         scope,
         other_workspaces,
+        domains_only: request.domains_only,
         expires: request.ttl.map(|ttl| wall_clock().after(ttl)),
         owner,
     });

@@ -6,11 +6,17 @@ use axum::response::{IntoResponse as _, Response};
 use common::api::{WATCH_SECONDS, WatchQuery};
 use common::id::Generation;
 use http::StatusCode;
+use pacemaker_views::changes::Follower;
 use serde::Serialize;
 use tokio::time::Instant;
 
 use crate::http::Api;
 use crate::http::error::ApiResult;
+
+/// The node behind a query, for a document that may leave out what has not changed.
+pub(super) fn follower(api: &Api, query: &WatchQuery) -> Follower {
+    Follower { known: query.basis, source: api.incarnation }
+}
 
 /// Answers 200 with what `poll` finds if it is newer than what the client has, or 204 after a while.
 ///

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use common::assignment::{HeartReport, Load, Report, RouterReport};
+use common::assignment::{HeartReport, Report, RouterReport};
 use common::id::NodeId;
 use common::time::{Span, Timestamp};
 use pacemaker_core::node_reports::{NodeReport, NodeReports};
@@ -71,8 +71,8 @@ impl LatestReports {
 trait Part {
     fn incarnation(&self) -> u64;
     fn sequence(&self) -> u64;
-    /// The part without what changes in every report and does not matter for a plan.
-    fn normalized(&self) -> Self;
+    /// Copies the fields that change in every report and do not matter for a plan.
+    fn copy_noise(&mut self, from: &Self);
 }
 
 impl Part for HeartReport {
@@ -84,8 +84,11 @@ impl Part for HeartReport {
         self.sequence
     }
 
-    fn normalized(&self) -> Self {
-        Self { sequence: 0, load: Load::default(), log_drains: BTreeMap::new(), ..self.clone() }
+    fn copy_noise(&mut self, from: &Self) {
+        self.sequence = from.sequence;
+        self.load = from.load;
+        self.clock = from.clock;
+        self.log_drains.clone_from(&from.log_drains);
     }
 }
 
@@ -98,8 +101,8 @@ impl Part for RouterReport {
         self.sequence
     }
 
-    fn normalized(&self) -> Self {
-        Self { sequence: 0, ..self.clone() }
+    fn copy_noise(&mut self, from: &Self) {
+        self.sequence = from.sequence;
     }
 }
 
@@ -112,13 +115,14 @@ fn store_newest<P: Part + PartialEq>(
     at: Timestamp,
 ) -> bool {
     let mut has_changed = true;
-    if let Some(stored) = newest.get(&node) {
-        let stored = &stored.report;
+    if let Some(stored) = newest.get_mut(&node) {
+        let stored = &mut stored.report;
         if stored.incarnation() == report.incarnation() {
             if report.sequence() <= stored.sequence() {
                 return false;
             }
-            has_changed = stored.normalized() != report.normalized();
+            stored.copy_noise(&report);
+            has_changed = *stored != report;
         } else if previous_incarnations.get(&node) == Some(&report.incarnation()) {
             return false;
         } else {

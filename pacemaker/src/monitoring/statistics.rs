@@ -40,6 +40,15 @@ pub(crate) struct StatisticsRequest {
     /// The grouping of the series; none for the series of the machines themselves.
     pub(crate) by: Option<SeriesGrouping>,
     pub(crate) application: Option<ApplicationId>,
+    /// See [`Question::needs_requests`].
+    pub(crate) needs_requests: bool,
+}
+
+impl StatisticsRequest {
+    /// A question about all periods.
+    pub(crate) fn new(window: Window, by: Option<SeriesGrouping>, application: Option<ApplicationId>) -> Self {
+        Self { window, by, application, needs_requests: false }
+    }
 }
 
 /// The answers of all nodes together.
@@ -129,9 +138,8 @@ impl StatisticsCollector {
 
     /// None if the node does not answer.
     async fn query_one(&self, subjects: &StatisticsRequest, node: &Node) -> Option<Record> {
-        let Window { from, step, count } = subjects.window;
-        let query =
-            Question { from, step, count, by: subjects.by, application: subjects.application, now: wall_clock() };
+        let StatisticsRequest { window: Window { from, step, count }, by, application, needs_requests } = *subjects;
+        let query = Question { from, step, count, by, application, needs_requests, now: wall_clock() };
         let is_suspect = self.suspects.lock().contains(&node.id);
         let timeout = if is_suspect { SUSPECT_TIMEOUT } else { NODE_TIMEOUT };
 

@@ -11,7 +11,9 @@ use parking_lot::Mutex;
 
 use crate::context::ClusterContext;
 use crate::duties::runner::{AttemptOutcome, Duty};
+use crate::leader::Leader;
 use crate::services::schemas;
+use crate::services::sleep::is_asleep;
 
 /// The delay after a server did not answer. Until it has its baseline, rehearsals try none of its statements.
 const RETRY_DELAY: Duration = Duration::from_secs(30);
@@ -23,13 +25,14 @@ type DatabaseKey = (ApplicationId, ServiceName);
 #[derive(Clone)]
 pub(crate) struct StatementBaselines {
     context: ClusterContext,
+    leader: Leader,
     /// The code for which this leader has seen a baseline in each database.
     stored: Arc<Mutex<BTreeMap<DatabaseKey, RunningCode>>>,
 }
 
 impl StatementBaselines {
-    pub(crate) fn new(context: ClusterContext) -> Self {
-        Self { context, stored: Arc::default() }
+    pub(crate) fn new(context: ClusterContext, leader: Leader) -> Self {
+        Self { context, leader, stored: Arc::default() }
     }
 }
 
@@ -59,6 +62,10 @@ impl Duty for StatementBaselines {
             return AttemptOutcome::Done;
         };
 
+        // A new leader would otherwise wake every database.
+        if is_asleep(&self.leader, &self.context.replica, *application, service).await {
+            return AttemptOutcome::RetryAfter(RETRY_DELAY);
+        }
         if let Err(error) = schemas::store_baseline(*application, service, code, &self.context).await {
             tracing::debug!(%application, %service, %error, "could not store the counts of a database's statements");
             return AttemptOutcome::RetryAfter(RETRY_DELAY);

@@ -34,6 +34,7 @@ use crate::found_files::NightlyKeeping;
 use crate::http::{self, Api};
 use crate::rehearsals::Rehearsals;
 use crate::rehearsals::baselines::StatementBaselines;
+use crate::services::sleep::SleepRestarts;
 use crate::services::{ServerSettingsDuty, ServiceDuty};
 
 /// Starts the loops of the leader's duties, and those that every pacemaker runs, such as the copying of logs.
@@ -56,7 +57,7 @@ pub(super) fn start_duties(tasks: &mut JoinSet<()>, api: &Arc<Api>, stop: &Cance
     duties.start(FirstStarts(Arc::clone(api)));
     duties.start(NightlyKeeping(Arc::clone(api)));
     duties.start(Rehearsals(Arc::clone(api)));
-    duties.start(StatementBaselines::new(context.clone()));
+    duties.start(StatementBaselines::new(context.clone(), api.leader.clone()));
     duties.start(api.image_updates.clone());
     duties.start(api.meter());
     duties.start(ScheduledProofs { proposer: proposer.clone(), replica: Arc::clone(&api.replica) });
@@ -139,6 +140,11 @@ fn start_data_duties(api: &Api, duties: &mut Duties<'_>) {
     duties.start(CopyGathering(backups.clone()));
     duties.start(BaseFollowing(backups.clone()));
     duties.start(DatabaseChecks(backups.clone()));
+    duties.start(SleepRestarts {
+        proposer: api.proposer.clone(),
+        leader: api.leader.clone(),
+        replica: Arc::clone(&api.replica),
+    });
     duties.start(TestRestores(backups.clone()));
 
     if let Some(writer) = api.backup_writer() {

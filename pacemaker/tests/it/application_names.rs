@@ -27,6 +27,7 @@ async fn add_neighbor(pacemaker: &Pacemaker) -> &'static str {
         role: UserRole::Operator,
         workspace: Some("other".parse().unwrap()),
         other_workspaces: Vec::new(),
+        domains_only: false,
         application: None,
         whole_cluster: false,
         ttl: None,

@@ -8,6 +8,7 @@ use std::time::Duration;
 use common::api::WatchQuery;
 use common::api::routes::TABLE;
 use common::assignment::{Assignment, HeartReport, InstanceReport, Report, RouterReport};
+use common::changes::Continuity;
 use common::id::{Generation, InstanceId, NodeId, PluginName};
 use common::instance::{InstanceGoal, InstanceState};
 use common::manifest::runtime;
@@ -77,6 +78,7 @@ pub(crate) fn description(api: &str) -> NodeDescription {
 
 async fn run_heart(client: Client, node: NodeId, ports: Ports) {
     let mut current = Assignment {
+        continuity: Continuity::default(),
         cluster: String::new(),
         node_ttl: Span(0),
         node,

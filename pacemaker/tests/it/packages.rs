@@ -189,6 +189,7 @@ async fn scoped_client(pacemaker: &Pacemaker, name: &str) -> Client {
         role: UserRole::Developer,
         workspace: Some("default".parse().unwrap()),
         other_workspaces: Vec::new(),
+        domains_only: false,
         application: None,
         whole_cluster: false,
         ttl: None,

@@ -55,7 +55,7 @@ fn page_source(state: &State, instance: &Instance) -> Option<PageSource> {
         .iter()
         .filter(|(_, instance_type)| **instance_type == spec.name)
         .map(|(name, _)| name)
-        .find(|name| !name.is_wildcard() && !application.rules.redirects.contains_key(name));
+        .find(|name| !name.is_wildcard() && !application.rules.redirects.contains_key(*name));
     let domain = primary_domain(application, version, spec).or(first_domain);
 
     Some(PageSource {

@@ -16,6 +16,7 @@
 
 pub mod applications;
 pub mod certificates;
+pub mod changes;
 pub mod cluster;
 pub mod crons;
 pub mod data;

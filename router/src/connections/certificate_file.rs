@@ -1,93 +1,91 @@
 //! The last certificates on disk, which a router uses when it starts and no pacemaker responds.
 //!
-//! The file contains private keys, so it is encrypted with a key of this node and readable only by its owner. It is
-//! replaced atomically. A file that cannot be decrypted is ignored with a warning.
+//! The files contain private keys, so they are encrypted with a key of this node and readable only by their owner. A
+//! file that cannot be decrypted is ignored with a warning.
 
+use std::io;
 use std::path::{Path, PathBuf};
-use std::{fs, io};
+use std::sync::{Arc, OnceLock};
 
 use common::certificate::Certificates;
+use common::changes::replay;
 use common::id::is_other_cluster;
-use node::DiskKey;
+use node::{ChangeJournal, DiskKey};
 use serde::{Deserialize, Serialize};
 
 /// The version of the file format; files with another version are ignored.
 const FORMAT_VERSION: u32 = 1;
 
-#[derive(Serialize, Deserialize)]
-struct StoredCertificates<C> {
+#[derive(Debug, Serialize, Deserialize)]
+struct StoredCertificates {
     format: u32,
     /// The ID of the cluster that the certificates belong to; empty if it was unknown.
     cluster: String,
-    certificates: C,
+    certificates: Certificates,
 }
 
-/// The file that holds the last certificates.
+/// The files that hold the last certificates.
 #[derive(Clone, Debug)]
 pub(crate) struct CertificateFile {
     path: PathBuf,
     key: PathBuf,
+    /// Set once the key is loaded. Creating the key fails on a full disk, which must not prevent a start.
+    journal: Arc<OnceLock<ChangeJournal<StoredCertificates>>>,
 }
 
 impl CertificateFile {
     pub(crate) fn in_directory(directory: &Path) -> Self {
-        Self { path: directory.join("certificates.sealed"), key: directory.join("secrets.key") }
+        let path = directory.join("certificates.sealed");
+        Self { path, key: directory.join("secrets.key"), journal: Arc::default() }
+    }
+
+    fn journal(&self) -> io::Result<&ChangeJournal<StoredCertificates>> {
+        if let Some(journal) = self.journal.get() {
+            return Ok(journal);
+        }
+        let key = Arc::new(DiskKey::load(&self.key)?);
+        Ok(self.journal.get_or_init(|| ChangeJournal::new(self.path.clone(), Some(key))))
     }
 
     /// Loads the certificates of `cluster` (empty: any); `None` if there are none or they are unreadable.
     pub(crate) fn load(&self, cluster: &str) -> Option<Certificates> {
-        let stored = match self.read() {
-            Ok(stored) => stored?,
-            Err(error) => {
-                tracing::warn!(
-                    path = %self.path.display(),
-                    %error,
-                    "could not read the saved certificates: starting without them"
-                );
-                return None;
-            }
-        };
-
-        if is_other_cluster(cluster, &stored.cluster) {
+        let stored = self.journal().and_then(ChangeJournal::read).unwrap_or_else(|error| {
             tracing::warn!(
-                own = cluster,
-                found = stored.cluster,
-                "the saved certificates belong to another cluster: starting without them"
+                path = %self.path.display(),
+                %error,
+                "could not read the saved certificates: starting without them"
             );
-            return None;
-        }
+            Vec::new()
+        });
 
-        Some(stored.certificates)
-    }
-
-    fn read(&self) -> io::Result<Option<StoredCertificates<Certificates>>> {
-        let sealed = match fs::read(&self.path) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-            sealed => sealed?,
+        let is_usable = |stored: &StoredCertificates| {
+            let is_usable = stored.format == FORMAT_VERSION && !is_other_cluster(cluster, &stored.cluster);
+            if !is_usable {
+                tracing::warn!(
+                    own = cluster,
+                    found = stored.cluster,
+                    format = stored.format,
+                    "ignored saved certificates of another cluster, or with an unknown format"
+                );
+            }
+            is_usable
         };
-        let bytes = DiskKey::load(&self.key)?.open(sealed)?;
-
-        // serde's error may quote the text, which contains keys.
-        let stored: StoredCertificates<Certificates> = serde_json::from_slice(&bytes)
-            .map_err(|_| io::Error::new(io::ErrorKind::InvalidData, "the file is damaged"))?;
-        if stored.format != FORMAT_VERSION {
-            let message = format!("the file has format {}", stored.format);
-            return Err(io::Error::new(io::ErrorKind::InvalidData, message));
-        }
-
-        Ok(Some(stored))
+        replay(stored.into_iter().filter(is_usable).map(|stored| stored.certificates))
     }
 
-    /// Replaces the certificates, and returns when they are synced to disk.
-    pub(crate) fn save(&self, certificates: &Certificates, cluster: String) -> io::Result<()> {
-        let text = serde_json::to_vec(&StoredCertificates { format: FORMAT_VERSION, cluster, certificates })?;
-        let sealed = DiskKey::load(&self.key)?.seal(&text)?;
-        host::write_private(&self.path, &sealed)
+    /// Saves certificates, as their `changes` if they have arrived as such, and returns when they are on the disk.
+    pub(crate) fn save(&self, whole: &Certificates, changes: Option<Certificates>, cluster: &str) -> io::Result<()> {
+        let stored =
+            |certificates| StoredCertificates { format: FORMAT_VERSION, cluster: cluster.to_owned(), certificates };
+        let journal = self.journal()?;
+        let appended = journal.append(stored(whole.clone()), changes.map(stored).as_ref());
+        // If the changes could not be written, this writes the whole.
+        journal.sync().map_err(|error| appended.err().unwrap_or(error))
     }
 
     /// Deletes the certificates, so that no later start uses them.
     pub(crate) fn discard(&self) {
-        if let Err(error) = host::remove_file_if_present(&self.path) {
+        if let Err(error) = self.journal().and_then(ChangeJournal::discard) {
             tracing::error!(
                 path = %self.path.display(),
                 %error,
@@ -99,6 +97,7 @@ impl CertificateFile {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
     use std::os::unix::fs::PermissionsExt as _;
 
     use common::id::Generation;
@@ -120,7 +119,7 @@ mod tests {
         let file = CertificateFile::in_directory(directory.path());
         assert_eq!(file.load("a"), None);
 
-        file.save(&certificates(), "a".to_owned()).unwrap();
+        file.save(&certificates(), None, "a").unwrap();
 
         assert_eq!(file.load("a"), Some(certificates()));
         assert_eq!(file.load("b"), None, "of another cluster");
@@ -134,7 +133,7 @@ mod tests {
     fn unreadable_file_is_treated_as_missing() {
         let directory = tempfile::tempdir().unwrap();
         let file = CertificateFile::in_directory(directory.path());
-        file.save(&certificates(), String::new()).unwrap();
+        file.save(&certificates(), None, "").unwrap();
         let intact = fs::read(&file.path).unwrap();
 
         for damaged in [&intact[..intact.len() / 2], b"", b"{}"] {
@@ -144,6 +143,6 @@ mod tests {
 
         fs::write(&file.path, &intact).unwrap();
         fs::remove_file(&file.key).unwrap();
-        assert_eq!(file.load(""), None, "sealed with another key");
+        assert_eq!(CertificateFile::in_directory(directory.path()).load(""), None, "sealed with another key");
     }
 }

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use common::api::WatchQuery;
 use common::api::certificates::FOR_ROUTERS;
 use common::certificate::Certificates;
+use common::changes::Followed as _;
 use pacemaker_client::{Client, Error};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
@@ -42,22 +43,26 @@ impl CertificateWatcher {
     pub(crate) async fn run(self, client: Client, shutdown: CancellationToken) {
         let mut backoff = WATCH_BACKOFF;
         let mut was_refused = false;
+        // The certificates that the next changes may refer to. Without them, the router gets all.
+        let mut installed: Option<Certificates> = None;
         loop {
             let current = self.tls.current().generation;
             let started = Instant::now();
+            let basis = installed.as_ref().and_then(|certificates| certificates.continuity.basis);
             let response = tokio::select! {
-                response = client.watch(&FOR_ROUTERS, (), WatchQuery::after(current)) => response,
+                response = client.watch(&FOR_ROUTERS, (), WatchQuery { basis, ..WatchQuery::after(current) }) => response,
                 () = shutdown.cancelled() => return,
             };
 
             let next = match response {
                 Ok(Some(newer)) if newer.generation > current => {
-                    self.install(newer).await;
-                    NextStep::Continue
+                    installed = self.install(newer, installed.as_ref()).await;
+                    if installed.is_some() { NextStep::Continue } else { NextStep::Delay }
                 }
                 Ok(_) if started.elapsed() > WATCH_MIN => NextStep::Continue,
                 Ok(_) => NextStep::Delay,
                 Err(error) => {
+                    installed.take_if(|_| self.tables.is_removed());
                     let next = self.handle_error(&error, was_refused);
                     was_refused = !error.is_unreachable();
                     next
@@ -79,15 +84,19 @@ impl CertificateWatcher {
         }
     }
 
-    /// Runs on a blocking thread, because parsing many keys takes long, and the disk may be slow.
-    async fn install(&self, newer: Certificates) {
+    /// Uses new certificates, and returns them. None if they are changes that do not continue `installed`.
+    async fn install(&self, received: Certificates, installed: Option<&Certificates>) -> Option<Certificates> {
+        let changes = (!received.is_whole()).then(|| received.clone());
+        let newer = received.complete(installed).ok()?;
+
         let tls = Arc::clone(&self.tls);
         let tables = Arc::clone(&self.tables);
         let file = self.file.clone();
         let cluster = self.tables.cluster();
 
+        // Parsing many keys takes long, and the disk may be slow.
         let task = host::spawn_blocking(move || {
-            if let Err(error) = file.save(&newer, cluster) {
+            if let Err(error) = file.save(&newer, changes, &cluster) {
                 tracing::error!(%error, "could not save the certificates: a restart would use older ones");
             }
             tls.install(&newer, &tables);
@@ -96,11 +105,9 @@ impl CertificateWatcher {
                 certificates = newer.certificates.len(),
                 "installed new certificates"
             );
+            newer
         });
-
-        if let Err(error) = task.await {
-            tracing::error!(%error, "installing new certificates panicked");
-        }
+        task.await.inspect_err(|error| tracing::error!(%error, "installing new certificates panicked")).ok()
     }
 
     fn handle_error(&self, error: &Error, was_refused: bool) -> NextStep {

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use common::certificate::{Certificate, Certificates, OWN_AUTHORITY_PREFIX};
 use common::id::Generation;
+use common::shared::Shared;
 use common::time::Timestamp;
 use node::rule_key::RuleKey;
 use rustls::crypto::CryptoProvider;
@@ -38,6 +39,8 @@ pub(crate) struct Keyring {
     exact: HashMap<Box<str>, Arc<CertificateWithKey>>,
     /// Keyed by the part after `*.`.
     wildcards: HashMap<Box<str>, Arc<CertificateWithKey>>,
+    /// Each certificate by its number, as it has arrived and as it was parsed.
+    parsed: HashMap<u64, (Shared<Certificate>, Arc<CertificateWithKey>)>,
 }
 
 /// A certificate with its key.
@@ -67,8 +70,8 @@ impl fmt::Debug for Keyring {
 }
 
 impl Keyring {
-    /// Parses all certificates.
-    pub(crate) fn read(source: &Certificates, provider: &CryptoProvider) -> Self {
+    /// Parses the certificates that the `previous` keyring lacks.
+    pub(crate) fn read(source: &Certificates, provider: &CryptoProvider, previous: &Self) -> Self {
         let mut keyring = Self {
             generation: source.generation,
             thumbprint: source.thumbprint.as_deref().map(Box::from),
@@ -77,8 +80,15 @@ impl Keyring {
         };
 
         for certificate in &source.certificates {
-            match parse_certificate(certificate, provider) {
-                Ok(entry) => keyring.add(certificate, &Arc::new(entry)),
+            let parsed = match previous.parsed.get(&certificate.number) {
+                Some((known, entry)) if known == certificate => Ok(Arc::clone(entry)),
+                Some(_) | None => parse_certificate(certificate, provider).map(Arc::new),
+            };
+            match parsed {
+                Ok(entry) => {
+                    keyring.add(certificate, &entry);
+                    keyring.parsed.insert(certificate.number, (certificate.clone(), entry));
+                }
                 Err(error) => tracing::error!(
                     names = ?certificate.names,
                     %error,

@@ -57,9 +57,9 @@ impl Tls {
         self.current.load()
     }
 
-    /// Parses certificates and puts them into use. This takes long if there are many.
+    /// Parses certificates and puts them into use. This takes long if many are new.
     pub(crate) fn install(&self, certificates: &Certificates, tables: &Tables) {
-        let keyring = Arc::new(Keyring::read(certificates, &self.provider));
+        let keyring = Arc::new(Keyring::read(certificates, &self.provider, &self.current()));
         tables.use_certificates(Arc::clone(&keyring));
         self.current.store(Arc::clone(&keyring));
         tables.key_gate.update(&keyring);

@@ -82,7 +82,7 @@ async fn table_with_a_password_is_neither_used_nor_saved_before_its_key() {
     eventually("the router asks for the table again", || world.pacemaker.tables_served() >= 2).await;
 
     assert!(world.pacemaker.reports().iter().all(|report| report.routes < generation));
-    assert!(!world.directory.path().join("router/routes.new.json").exists());
+    assert!(!world.directory.path().join("router/routes.changes").exists());
 
     world.publish_key().await;
     world.wait_applied(generation).await;

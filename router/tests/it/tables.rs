@@ -130,7 +130,7 @@ async fn a_restarted_router_serves_its_last_table_without_a_pacemaker() {
 
     // Pretend that the last contact with a pacemaker was an hour ago.
     let hour_ago = std::time::SystemTime::now() - std::time::Duration::from_secs(3600);
-    for name in ["routes.json", "routes.new.json"] {
+    for name in ["routes.json", "routes.changes"] {
         let path = directory.path().join("router").join(name);
         std::fs::File::options().write(true).open(path).unwrap().set_modified(hour_ago).unwrap();
     }

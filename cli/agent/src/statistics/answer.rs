@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use common::api::statistics::Question;
+use common::statistics::PeriodMetrics;
 use common::statistics::{Moment, Record, Window};
 use common::time::Timestamp;
 
@@ -62,8 +63,12 @@ impl Steps<'_> {
         let Some(step) = self.window.step_of(time) else {
             return;
         };
+        let is_wanted = |application, amount: &PeriodMetrics| {
+            self.query.application.is_none_or(|only| only == application)
+                && (!self.query.needs_requests || amount.latency.requests() > 0 || amount.errors > 0)
+        };
         let moment = match self.query.by {
-            Some(series) => Moment::read_within(&mut bytes, series, self.query.application),
+            Some(series) => Moment::read_within(&mut bytes, series, is_wanted),
             None => Moment::read_machine(bytes),
         };
         match moment {

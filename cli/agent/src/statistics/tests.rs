@@ -41,7 +41,15 @@ fn run_query(collector: &StatisticsCollector, last: u64, step: u64, now: u64) ->
     let query = StatisticsQuery { last: Some(last), step: Some(step), ..StatisticsQuery::default() };
     let now = Timestamp(now * 1000 + 500);
     let Window { from, step, count } = Window::of(&query, now);
-    let request = Question { from, step, count, by: Some(SeriesGrouping::Application), application: None, now };
+    let request = Question {
+        from,
+        step,
+        count,
+        by: Some(SeriesGrouping::Application),
+        application: None,
+        needs_requests: false,
+        now,
+    };
     collector.statistics.answer(&request, now)
 }
 
@@ -94,6 +102,7 @@ fn queries_are_corrected_for_clock_skew() {
     run(&mut collector, START, 10);
     let now = Timestamp((START + 11) * 1000);
     let request = Question {
+        needs_requests: false,
         from: START - 3600,
         step: 10,
         count: 1,

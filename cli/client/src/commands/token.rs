@@ -55,6 +55,9 @@ pub(crate) struct CreateArguments {
     /// Only for this application, in the workspace that `--workspace` names.
     #[arg(long, value_name = "APP", conflicts_with = "within")]
     app: Option<ApplicationName>,
+    /// Only for the domains of the application: to list, add, check and remove them.
+    #[arg(long, requires = "app", conflicts_with = "role")]
+    domains_only: bool,
     /// Only for this workspace, with all its present and future applications; repeat it for more.
     #[arg(long = "in", value_name = "WORKSPACE", value_delimiter = ',')]
     within: Vec<WorkspaceStub>,
@@ -121,6 +124,7 @@ async fn create(connection: &Connection, arguments: &CreateArguments) -> Command
         other_workspaces: arguments.within.iter().skip(1).cloned().collect(),
         application,
         whole_cluster,
+        domains_only: arguments.domains_only,
         ttl: arguments.ttl.map(|time| time.0),
     };
     let view = connection.change(&CREATE, (), &request, &action).await?;
@@ -153,6 +157,9 @@ async fn revoke(connection: &Connection, name: &str) -> CommandResult {
 
 fn scope(token: &TokenView) -> String {
     match (&token.workspace, &token.application) {
+        (Some(workspace), Some(application)) if token.domains_only => {
+            format!("the domains of `{application}` in workspace `{workspace}`")
+        }
         (Some(workspace), Some(application)) => {
             format!("`{application}` in workspace `{workspace}`")
         }
@@ -170,6 +177,9 @@ fn row(token: &TokenView) -> Vec<String> {
         token.name.clone(),
         token.role.to_string(),
         match (&token.workspace, &token.application) {
+            (Some(workspace), Some(application)) if token.domains_only => {
+                format!("domains of {workspace}/{application}")
+            }
             (Some(workspace), Some(application)) => format!("{workspace}/{application}"),
             (Some(_), None) => token.workspace_names().join(", "),
             (None, Some(deleted_application)) => deleted_application.clone(),

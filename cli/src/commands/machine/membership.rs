@@ -139,6 +139,7 @@ pub(super) async fn create_token(name: String, ttl: Option<Span>, global: &Globa
         role: UserRole::Admin,
         workspace: None,
         other_workspaces: Vec::new(),
+        domains_only: false,
         application: None,
         // With a pacemaker's certificate, no scope means the whole cluster.
         whole_cluster: false,

@@ -47,4 +47,9 @@ pub(in super::super) static CRON: Table = Table(&[
         Shape::Word(&["skip", "once"]),
     ),
     Key::optional("retries", "How many times a failed run is retried; 0 by default.", Shape::Whole(0..=10)),
+    Key::optional(
+        "wake",
+        "If false, the cron does not keep its type awake, and runs only once a day while the type sleeps.",
+        Shape::Boolean,
+    ),
 ]);

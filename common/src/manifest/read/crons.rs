@@ -9,7 +9,7 @@ use crate::secret::Secret;
 
 use super::super::format::default;
 use super::super::tree::Node;
-use super::{Read, integer, items, name, parsed, require, span, text, unreadable};
+use super::{Read, integer, is_turned_off, items, name, parsed, require, span, text, unreadable};
 
 /// Bytes of a uri or command to use in a generated name. The rest of the name is for a distinguishing number.
 const STEM_MAX_BYTES: usize = CRON_NAME_MAX_BYTES - 8;
@@ -52,6 +52,7 @@ fn read_cron(node: &Node, used_names: &mut BTreeSet<String>) -> Read<CronSpec> {
         overlap: keyword(node, "overlap", Overlap::Forbid, overlap)?,
         missed: keyword(node, "missed", MissedPolicy::Skip, parse_missed_policy)?,
         retries: integer(node, "retries", default::CRON_RETRIES)?,
+        lets_sleep: is_turned_off(node, "wake")?,
     })
 }
 

@@ -39,10 +39,9 @@ impl Overloads {
             match ports_with_full_queues() {
                 Ok(ports) => {
                     // If an instance has its own network, its forwarder looks at the queue there, and leaves a marker.
+                    let marked = marked_instances(instances, directories);
                     let full = running().filter(|instance| {
-                        instance.port.is_some_and(|port| {
-                            ports.contains(&port) || directories.instance(instance.id).overload_marker().exists()
-                        })
+                        instance.port.is_some_and(|port| ports.contains(&port) || marked.contains(&instance.id))
                     });
                     self.seen_full.extend(full.map(|instance| (instance.id, Instant::now())));
                 }
@@ -53,4 +52,18 @@ impl Overloads {
         self.seen_full.retain(|id, at| at.elapsed() < OVERLOAD_TTL && running().any(|instance| instance.id == *id));
         self.seen_full.keys().copied().collect()
     }
+}
+
+/// The instances that have a marker. Removes the markers of those that have no process.
+fn marked_instances(instances: &[InstanceReport], directories: &Directories) -> BTreeSet<InstanceId> {
+    let mut marked = BTreeSet::new();
+    // Errors are ignored: routers still notice the slow responses.
+    for marker in std::fs::read_dir(directories.overload_markers()).into_iter().flatten().flatten() {
+        let is_named = |instance: &&InstanceReport| marker.file_name() == *instance.id.to_string();
+        match instances.iter().filter(|instance| instance.pid.is_some()).find(is_named) {
+            Some(instance) => _ = marked.insert(instance.id),
+            None => drop(std::fs::remove_file(marker.path())),
+        }
+    }
+    marked
 }

@@ -105,9 +105,7 @@ impl Executor {
 
 /// An instance as soon as it is in an assignment; none if the heart shuts down first.
 async fn once_assigned(instance: InstanceId, assignments: &mut Assignments) -> Option<AssignedInstance> {
-    let find = |assignment: &Option<Arc<Assignment>>| {
-        assignment.as_ref()?.instances.iter().find(|assigned| assigned.id == instance).cloned()
-    };
+    let find = |assignment: &Option<Arc<Assignment>>| assignment.as_ref()?.instance(instance).cloned();
     let assignment = assignments.wait_for(|assignment| find(assignment).is_some()).await.ok()?;
     find(&assignment)
 }

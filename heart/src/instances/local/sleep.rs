@@ -7,6 +7,7 @@ use common::application::renewal;
 use common::assignment::AssignedInstance;
 use common::id::InstanceId;
 use common::instance::InstanceGoal;
+use common::routing_table::WakeReason;
 
 use super::{Condition, Fence, Local, LocalInstance};
 use crate::machine::clock::Moment;
@@ -16,14 +17,21 @@ use crate::machine::clock::Moment;
 pub struct WakeState {
     /// The last request; none since it fell asleep.
     pub last_request: Option<Moment>,
+    /// The last sign of background work, which only keeps it awake while it lasts.
+    pub last_work: Option<Moment>,
     /// When it will fall asleep without another request.
     pub until: Option<Moment>,
 }
 
 impl Local {
     /// Records a request for an instance, which starts it if it sleeps.
-    pub fn record_request(&mut self, instance: InstanceId, now: Moment) {
-        if let Some(local) = self.instances.get_mut(&instance) {
+    pub fn record_request(&mut self, instance: InstanceId, reason: WakeReason, now: Moment) {
+        let Some(local) = self.instances.get_mut(&instance) else {
+            return;
+        };
+        if reason == WakeReason::Background && !local.entry.is_asleep {
+            local.awake.last_work = Some(now);
+        } else {
             local.awake.last_request = Some(now);
         }
     }
@@ -46,7 +54,9 @@ impl Local {
 
         if let Condition::Running { since, .. } = &local.condition {
             let last_active = local.awake.last_request.map_or(*since, |last_request| last_request.max(*since));
-            let until = last_active.after(sleep).after(renewal(sleep));
+            // The leader repeats its request after each `renewal`, which takes a moment.
+            let work_end = local.awake.last_work.map(|last_work| last_work.after(renewal(sleep)));
+            let until = work_end.into_iter().fold(last_active.after(sleep), Moment::max).after(renewal(sleep));
             local.awake.until = Some(until);
             local.entry.is_asleep = until <= now;
             if local.entry.is_asleep {

@@ -352,6 +352,7 @@ fn apply_step(model: &mut Model, step: &Step) {
                     exclusive: id % 2 == 0,
                     ..samples::instance(*id)
                 })
+                .map(Into::into)
                 .collect();
         }
         Step::Happen(id, succeeds) => model.advance(InstanceId(*id), *succeeds),

@@ -26,11 +26,6 @@ impl WorkDirectory {
         &self.root
     }
 
-    /// The file that exists while the queue of connections is full in the instance's own network.
-    pub(crate) fn overload_marker(&self) -> PathBuf {
-        self.root.join("overloaded")
-    }
-
     /// A link to the tree that the instance shares with others of its version.
     pub(crate) fn tree(&self) -> PathBuf {
         self.root.join("tree")

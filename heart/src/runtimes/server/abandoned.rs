@@ -5,12 +5,11 @@
 //! closed.
 
 use std::io;
-use std::process::Command;
+use std::net::Ipv4Addr;
 
-use common::manifest::service::ADMINISTRATOR;
 use host::{TCP_TABLES, tcp_sockets};
 
-use super::{PASSWORD_VARIABLE, run, variable};
+use super::mariadb::client::query;
 
 /// The state of a connection that only the other side has closed.
 const CLOSE_WAIT: u8 = 0x08;
@@ -21,14 +20,11 @@ pub(super) fn end(port: &str) -> io::Result<()> {
 
     for closed in sockets.filter(|socket| socket.local.port() == server_port && socket.state == CLOSE_WAIT) {
         let client = format!("{}:{}", closed.remote.ip().to_canonical(), closed.remote.port());
-        run(Command::new("mariadb")
-            .args(["--no-defaults", "--skip-ssl-verify-server-cert", "--host=127.0.0.1", "--port", port])
-            .args(["--user", ADMINISTRATOR, "--execute"])
-            .arg(format!(
-                "SET @statement = (SELECT CONCAT('KILL ', id) FROM information_schema.processlist WHERE host = \
-                 '{client}'); EXECUTE IMMEDIATE COALESCE(@statement, 'DO 0')"
-            ))
-            .env("MYSQL_PWD", variable(PASSWORD_VARIABLE)?))?;
+        let kill = format!(
+            "SET @statement = (SELECT CONCAT('KILL ', id) FROM information_schema.processlist WHERE host = \
+             '{client}'); EXECUTE IMMEDIATE COALESCE(@statement, 'DO 0')"
+        );
+        query((Ipv4Addr::LOCALHOST, server_port).into(), &kill)?;
     }
     Ok(())
 }

@@ -1,5 +1,8 @@
 //! MariaDB.
 
+pub(super) mod client;
+mod files;
+pub(super) mod growth;
 mod time_zones;
 mod upgrade;
 
@@ -11,7 +14,7 @@ use common::manifest::service::ADMINISTRATOR;
 use common::manifest::service::settings::DEFAULT_CONNECTIONS;
 use rustix::process::Signal;
 
-use super::{ServerKind, ServerSettings, input, machine_memory, run};
+use super::{ServerKind, ServerSettings, input, machine_memory, output_of, run};
 use crate::runtimes::Language;
 
 /// Runs in the newest version, and upgrades the data of an older version first.
@@ -26,7 +29,12 @@ pub(super) const MARIADB: ServerKind = ServerKind {
     run: |settings| super::execute(command(&settings)?),
     stop_signal: Signal::TERM,
     is_loading: None,
+    sleep_obstacle: super::sleep::obstacles::of_mariadb,
+    last_change: Some(|data| files::last_change(&data.join(DIRECTORY))),
 };
+
+/// The name of the data directory.
+const DIRECTORY: &str = "mariadb";
 
 /// Empties the slow log at each start, because a crash damages its table, and whenever it exceeds about 16 MB.
 const TRIM_SLOW_LOG: &str = "TRUNCATE mysql.slow_log;\n\
@@ -36,7 +44,7 @@ const TRIM_SLOW_LOG: &str = "TRUNCATE mysql.slow_log;\n\
 
 fn command(settings: &ServerSettings) -> io::Result<Command> {
     let program = unconfined_program(&settings.program)?;
-    let data = settings.directory("mariadb", |data| {
+    let data = settings.directory(DIRECTORY, |data| {
         let mut init = Command::new("mariadb-install-db");
         init.args(["--no-defaults", "--skip-test-db"]);
         init.env("MYSQLD_BOOTSTRAP", &program);
@@ -45,7 +53,9 @@ fn command(settings: &ServerSettings) -> io::Result<Command> {
         run(init.arg(format!("--datadir={}", data.display())))
     })?;
 
-    if let Err(error) = upgrade::run_if_needed(&program, &data) {
+    let about = output_of(Command::new(&program).args(["--no-defaults", "--version"]))?;
+    let version = about.split_once(" Ver ").map_or("", |(_, version)| version);
+    if let Err(error) = upgrade::run_if_needed(&program, version, &data) {
         // Most tables work without the upgrade, and the next start tries again.
         writeln!(io::stderr(), "warning: could not upgrade the data, so versioned tables may seem empty: {error}")?;
     }
@@ -72,6 +82,8 @@ fn command(settings: &ServerSettings) -> io::Result<Command> {
     // The server fills its log buffers and the index of its key cache at the start, so their defaults cost an idle
     // server 29 MB more. The key cache keeps its size, but has fewer blocks.
     command.args(["--innodb-log-buffer-size=4M", "--key-cache-block-size=4096"]);
+    // The file of temporary tables grows by itself, and is created again at each start.
+    command.arg("--innodb-temp-data-file-path=ibtmp1:4M:autoextend");
     // The reader of an export or of a tunnel may pause for an hour. The default is a minute.
     command.arg("--net-write-timeout=3600");
     // Only the platform can turn the scheduler on, and applications may have events.
@@ -87,7 +99,7 @@ fn command(settings: &ServerSettings) -> io::Result<Command> {
     };
     command.args([
         format!("--datadir={}", data.display()),
-        format!("--port={}", settings.own_port()),
+        format!("--port={}", settings.own_address().port()),
         format!("--bind-address={address}"),
         // Relative to the data directory, because the path of a socket must be short.
         "--socket=socket".to_owned(),
@@ -95,6 +107,7 @@ fn command(settings: &ServerSettings) -> io::Result<Command> {
         // Newer versions can only enlarge the pool of a running server up to this size, and reserve only addresses.
         format!("--loose-innodb-buffer-pool-size-max={}", machine_memory()),
     ]);
+    growth::start_small(&mut command, settings, &data, version)?;
     // The last value of an option counts.
     command.args(settings.assigned.values.iter().map(|(name, value)| format!("--{name}={value}")));
     Ok(command)

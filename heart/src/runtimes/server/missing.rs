@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use common::assignment::{AssignedInstance, Assignment, MissingProgram};
+use common::shared::Shared;
 use common::toolchain::range;
 use tokio::sync::watch;
 
@@ -61,7 +62,7 @@ pub(crate) fn watch_programs(
 /// release before an upgrade stays assigned, although it cannot read the new data.
 fn check(
     instance: &AssignedInstance,
-    instances: &[AssignedInstance],
+    instances: &[Shared<AssignedInstance>],
     directories: &Directories,
     known_programs: &mut KnownPrograms,
 ) -> Option<MissingProgram> {

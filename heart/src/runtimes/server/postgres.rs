@@ -3,16 +3,19 @@
 use std::env;
 use std::fs::{self, File};
 use std::io::{self, Read as _, Write as _};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use common::manifest::service::ADMINISTRATOR;
 use common::manifest::service::settings::{SHARED_BUFFERS, SettingValues};
-use common::replication::ICU_PREFIX;
+use common::replication::{ICU_PREFIX, NO_TIME_LIMITS};
+use common::secret::Secret;
 use common::toolchain::{self, MAJOR_VARIABLE};
 use host::{create_private, remove_if_present};
 use rcgen::{CertificateParams, KeyPair};
 use rustix::fs::{Mode, OFlags, open};
+use tokio_postgres::{Client, NoTls};
 
 use super::{PASSWORD_VARIABLE, ServerSettings, input, run};
 use crate::runtimes::{Installed, Language};
@@ -103,6 +106,23 @@ pub(super) fn command(server: &ServerSettings, addresses: &str, port: u16, file:
     Ok(command)
 }
 
+/// Opens a session of the administrator.
+pub(super) async fn connect(address: SocketAddr, password: &Secret) -> Result<Client, tokio_postgres::Error> {
+    let (client, connection) = tokio_postgres::Config::new()
+        .hostaddr(address.ip())
+        .port(address.port())
+        .user(ADMINISTRATOR)
+        .password(password.reveal())
+        .dbname("postgres")
+        .options(NO_TIME_LIMITS)
+        .application_name("paasmaker")
+        .connect(NoTls)
+        .await?;
+    // The client's queries report the connection's errors.
+    host::spawn(connection);
+    Ok(client)
+}
+
 /// Our defaults that depend on the machine. Users can replace them, so they go into a file, not on the command line.
 pub(super) fn default_settings(server: &ServerSettings) -> SettingValues {
     let buffer_megabytes = server.memory >> 20;
@@ -110,6 +130,8 @@ pub(super) fn default_settings(server: &ServerSettings) -> SettingValues {
     SettingValues::from([
         (SHARED_BUFFERS.to_owned(), format!("{buffer_megabytes}MB")),
         ("effective_cache_size".to_owned(), format!("{cache_megabytes}MB")),
+        // The server fills these buffers at its start, and would give itself up to 16 MB.
+        ("wal_buffers".to_owned(), "2MB".to_owned()),
     ])
 }
 

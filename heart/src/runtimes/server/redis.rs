@@ -30,6 +30,8 @@ pub(super) const REDIS: ServerKind = ServerKind {
     run: |settings| super::execute(command(&settings)?),
     stop_signal: Signal::TERM,
     is_loading: Some(is_loading),
+    sleep_obstacle: super::sleep::obstacles::none,
+    last_change: None,
 };
 
 /// The beginning of the default account's line in the file of accounts.
@@ -77,7 +79,7 @@ fn command(settings: &ServerSettings) -> io::Result<Command> {
         None if settings.is_local => command.args(["127.0.0.1", "-::1"]),
         None => command.args(["*", "-::*"]),
     };
-    command.arg("--port").arg(settings.own_port().to_string());
+    command.arg("--port").arg(settings.own_address().port().to_string());
     command.arg("--dir").arg(data);
     for (name, value) in settings.assigned.values.iter().filter(|(_, value)| !value.is_empty()) {
         command.arg(format!("--{name}")).arg(value);

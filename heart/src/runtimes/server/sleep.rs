@@ -3,31 +3,40 @@
 //! ```text
 //! clients ──► this process, on the allocated port ──► another `pm server`, on a loopback address
 //! ```
-//! The port stays open, so the instance counts as running, and no client needs to know that the server sleeps.
+//! The port stays open, so the instance counts as running, and no client needs to know that the server sleeps. The
+//! leader says when it may (`links`), and the server is asked whether anything keeps it awake (`obstacles`).
+
+pub(crate) mod links;
+pub(super) mod obstacles;
 
 use std::fs::File;
 use std::net::{Ipv4Addr, SocketAddr};
+use std::process::ExitStatus;
 use std::time::Duration;
 use std::{env, io};
 
 use common::manifest::service::settings::SETTINGS_VARIABLE;
 use common::replication::DIRECT_VARIABLE;
+use common::server_sleep::{SLEEP_VARIABLE, ServerSleep, SleepObstacle, SleepPermission};
 use futures_util::future::select_all;
 use rustix::fs::FlockOperation;
 use rustix::process::{Pid, kill_process};
 use socket2::SockRef;
-use tokio::io::AsyncWriteExt as _;
+use tokio::io::{AsyncWriteExt as _, BufReader, copy_buf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::process::{Child, Command};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::JoinSet;
 
+use self::obstacles::SleepCheck;
 use super::listening::{self, ACCEPT_DELAY, CONNECTIONS_MAX};
 use super::supervisor::settings::read_assigned;
-use super::{RELAYED_VARIABLE, ServerKind, ServerSettings, lock, log, pause};
+use super::{RELAYED_VARIABLE, ServerKind, ServerSettings, lock, log, pause, this_program};
 
-/// The variable with the milliseconds without clients after which the server sleeps, as in the assignment.
-const SLEEP_VARIABLE: &str = "SERVER_SLEEP";
+/// The buffer for each direction of a connection. Results and imports pass in fewer calls than with the usual 8 KiB.
+const BUFFER_BYTES: usize = 64 << 10;
+/// The time until a server is asked again, if it has an obstacle that does not end by itself.
+const OBSTACLE_DELAY: Duration = Duration::from_secs(300);
 /// The time between two looks at a server that is starting. Its first client is waiting.
 const START_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
@@ -43,7 +52,8 @@ pub(super) fn idle_limit() -> io::Result<Option<Duration>> {
 pub(super) fn run(kind: &ServerKind, settings: &ServerSettings, idle_limit: Duration) -> io::Result<()> {
     let [high, low] = settings.port.to_be_bytes();
     let address = listening::free_address(Ipv4Addr::new(127, 4, high, low))?;
-    let mut server = SleepingServer { kind, settings, address, child: None, lock: None, clients: JoinSet::new() };
+    let mut server =
+        SleepingServer { kind, settings, address, child: None, lock: None, clients: JoinSet::new(), obstacle: None };
 
     host::single_threaded_runtime()?.block_on(async {
         let mut interrupt = signal(SignalKind::interrupt())?;
@@ -54,7 +64,7 @@ pub(super) fn run(kind: &ServerKind, settings: &ServerSettings, idle_limit: Dura
             _ = terminate.recv() => {}
             Err(error) = server.serve(idle_limit) => return Err(error),
         }
-        server.stop().await
+        server.stop().await.map(drop)
     })
 }
 
@@ -70,6 +80,8 @@ struct SleepingServer<'a> {
     lock: Option<File>,
     /// A task for each open connection.
     clients: JoinSet<()>,
+    /// What has kept the server awake at the last attempt to sleep.
+    obstacle: Option<SleepObstacle>,
 }
 
 impl SleepingServer<'_> {
@@ -80,6 +92,8 @@ impl SleepingServer<'_> {
 
         loop {
             let is_idle = self.child.is_some() && self.clients.is_empty();
+            let is_hindered = self.obstacle.is_some_and(|obstacle| obstacle != SleepObstacle::UnarchivedLog);
+            let delay = if is_hindered { OBSTACLE_DELAY } else { idle_limit };
             tokio::select! {
                 biased;
                 error = ended(&mut self.child) => return Err(error),
@@ -90,7 +104,12 @@ impl SleepingServer<'_> {
                     // A failure closes the connection, and the client reports that.
                     self.clients.spawn(async move { relay(client, address).await.unwrap_or_default() });
                 }
-                () = host::delay(idle_limit), if is_idle => self.sleep().await?,
+                // A client that connects meanwhile ends the attempt.
+                found = until_drowsy(self.kind, self.settings, self.address, delay), if is_idle => match found {
+                    Ok(None) => self.sleep().await?,
+                    Ok(Some(obstacle)) => self.record_obstacle(obstacle),
+                    Err(error) => log(&format!("staying awake, because it could not be checked: {error}")),
+                },
             }
         }
     }
@@ -101,9 +120,9 @@ impl SleepingServer<'_> {
             return Ok(());
         }
 
-        // The file of this program may have been replaced since it started.
-        let mut command = Command::new("/proc/self/exe");
-        command.arg0("pm").args(env::args_os().skip(1));
+        links::publish(ServerSleep::Awake)?;
+        let mut command = Command::from(this_program());
+        command.args(env::args_os().skip(1));
         command.env_remove(SLEEP_VARIABLE).env(RELAYED_VARIABLE, self.address.to_string());
         // PostgreSQL's gate listens only once the server is ready, and needs one start less.
         command.env_remove(DIRECT_VARIABLE);
@@ -127,22 +146,52 @@ impl SleepingServer<'_> {
         }
 
         log("sleeping until the next connection");
-        self.stop().await?;
+        let is_clean = self.stop().await?.is_none_or(|status| status.success());
         self.lock = Some(lock(data, FlockOperation::LockExclusive)?);
-        Ok(())
+        self.obstacle = None;
+
+        // Without that time, the next backup wakes the server.
+        let changed = self.kind.last_change.and_then(|last_change| last_change(data).ok());
+        links::publish(ServerSleep::Asleep { changed: changed.filter(|_| is_clean) })
     }
 
-    /// Shuts the server down cleanly, if it is running.
-    async fn stop(&mut self) -> io::Result<()> {
+    fn record_obstacle(&mut self, obstacle: SleepObstacle) {
+        if self.obstacle.replace(obstacle) != Some(obstacle) {
+            log(&format!("staying awake, because {obstacle}"));
+        }
+    }
+
+    /// Shuts the server down cleanly, if it is running. Returns how it has ended.
+    async fn stop(&mut self) -> io::Result<Option<ExitStatus>> {
         let Some(child) = &mut self.child else {
-            return Ok(());
+            return Ok(None);
         };
         if let Some(process) = child.id().and_then(|id| Pid::from_raw(id.cast_signed())) {
             kill_process(process, self.kind.stop_signal)?;
         }
-        child.wait().await?;
+        let status = child.wait().await?;
         self.child = None;
-        Ok(())
+        Ok(Some(status))
+    }
+}
+
+/// Waits until an idle server is allowed to sleep, and returns what keeps it awake anyway.
+async fn until_drowsy(
+    kind: &ServerKind,
+    settings: &ServerSettings,
+    address: SocketAddr,
+    delay: Duration,
+) -> io::Result<Option<SleepObstacle>> {
+    loop {
+        host::delay(delay).await;
+        match links::permission() {
+            SleepPermission::Withheld => {}
+            SleepPermission::Always => return Ok(None),
+            SleepPermission::UnlessNeeded { archived } => {
+                let check = SleepCheck { address, password: settings.password.clone(), archived };
+                return (kind.sleep_obstacle)(&check).await;
+            }
+        }
     }
 }
 
@@ -192,16 +241,18 @@ async fn relay(mut client: TcpStream, address: SocketAddr) -> io::Result<()> {
     server.set_nodelay(true)?;
     SockRef::from(&client).set_keepalive(true)?;
 
-    let (mut from_client, mut to_client) = client.split();
-    let (mut from_server, mut to_server) = server.split();
+    let (from_client, mut to_client) = client.split();
+    let (from_server, mut to_server) = server.split();
+    let [mut from_client, mut from_server] =
+        [from_client, from_server].map(|half| BufReader::with_capacity(BUFFER_BYTES, half));
     let requests = async {
-        let copied = tokio::io::copy(&mut from_client, &mut to_server).await;
+        let copied = copy_buf(&mut from_client, &mut to_server).await;
         // The server ends the session when its input ends. Its last message must still arrive.
         drop(copied.and(to_server.shutdown().await));
         std::future::pending().await
     };
     tokio::select! {
-        outcome = tokio::io::copy(&mut from_server, &mut to_client) => outcome.map(drop),
+        outcome = copy_buf(&mut from_server, &mut to_client) => outcome.map(drop),
         outcome = requests => outcome,
     }
 }

@@ -41,8 +41,15 @@ use super::postgres::{PROGRAMS, RUNTIME, create_data, remove_partial_copies};
 use super::{ServerKind, ServerSettings};
 
 /// PostgreSQL, which runs in the major version that created the data.
-pub(super) const POSTGRES: ServerKind =
-    ServerKind { runtime: RUNTIME, programs: PROGRAMS, run, stop_signal: Signal::INT, is_loading: None };
+pub(super) const POSTGRES: ServerKind = ServerKind {
+    runtime: RUNTIME,
+    programs: PROGRAMS,
+    run,
+    stop_signal: Signal::INT,
+    is_loading: None,
+    sleep_obstacle: super::sleep::obstacles::of_postgres,
+    last_change: None,
+};
 
 /// Runs the server until it is told to stop, or a primary's PostgreSQL ends.
 fn run(settings: ServerSettings) -> io::Result<()> {

@@ -129,7 +129,7 @@ fn instance_reaches_only_its_peers_and_its_refusals_are_reported() {
         let mut ordinary = sandboxed_worker(&node, 7, 2, &connecting_script(&refused[..1]));
         ordinary.network = Some(AssignedNetwork { is_confined: false, is_air_gapped: false, ..air_gap(Vec::new()) });
         node.pacemaker.assign(|assignment| {
-            assignment.instances = vec![ordinary];
+            assignment.instances = vec![ordinary.into()];
             assignment.deleted_applications = vec![ApplicationId(6)];
         });
         wait_for_output(&node, 2, "connected\ndone").await;

@@ -215,7 +215,7 @@ async fn preview_sleeps_with_its_worker_despite_its_cron_and_a_visitor_wakes_bot
     eventually("the cron is skipped", || async {
         let runs =
             pm_line(&dev, &format!("--workspace {workspace} cron history shop --format json")).await.ok()?.stdout;
-        runs.contains("the preview was asleep").then_some(())
+        runs.contains("the application was asleep").then_some(())
     })
     .await?;
     assert_eq!(are_asleep([true, true]).await, Some(()));

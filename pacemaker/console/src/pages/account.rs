@@ -225,7 +225,9 @@ fn token_list(tokens: &[TokenView]) -> Html {
                     th scope="row" { (token.name) @if let Some(owner) = &token.owner { small { "of " (owner) } } }
                     td {
                         (token.role)
-                        @if let Some(application) = &token.application { " of " (application) }
+                        @if let Some(application) = &token.application {
+                            " of " @if token.domains_only { "the domains of " } (application)
+                        }
                         @if token.workspace.is_some() { " in " (token.workspace_names().join(", ")) }
                     }
                     td .wide { @match token.last_used { Some(at) => (time(at)), None => "–" } }
@@ -309,6 +311,7 @@ async fn create_token(visitor: Visitor, (): (), form: TokenForm) -> PageResult<F
         role: form.role,
         workspace,
         other_workspaces: form.other_workspaces()?,
+        domains_only: false,
         application,
         whole_cluster,
         ttl: (form.days > 0).then(|| Span::seconds(u64::from(form.days) * 24 * 3600)),

@@ -33,7 +33,7 @@ fn needs_own_certificate(state: &State, preview: &Application, name: &str) -> bo
     if previews::is_for_previews(state, name) {
         return false;
     }
-    preview.domains.keys().any(|domain| domain.as_str() == name) || state.certificates.signed_for(name).is_some()
+    preview.domains.contains_key(name) || state.certificates.signed_for(name).is_some()
 }
 
 /// True for a hostname that people use, which therefore gets a certificate.

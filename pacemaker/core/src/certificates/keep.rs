@@ -99,7 +99,8 @@ impl LogCommand for KeepCertificate {
             }
         }
         certificates.last = certificates.last.saturating_add(1);
-        certificates.known.insert(certificates.last, new.clone());
+        let number = certificates.last;
+        certificates.known.insert(number, new.clone());
 
         certificates.failures.retain(|name, _| !new.covers(name));
         certificates.first_signed.retain(|_, at| is_within_week(*at, now));

@@ -153,7 +153,7 @@ fn skip(change: &mut Transition<'_>, at: Timestamp, slot: Slot<'_>, reason: Skip
         SkipReason::NoRoom => NO_CAPACITY,
         SkipReason::Overlap => "not run: the run before it was still going on, or its lost request may have been",
         SkipReason::NoCurrentVersion => "not run: no release was current",
-        SkipReason::Asleep => "not run: the preview was asleep",
+        SkipReason::Asleep => "not run: the application was asleep",
     };
 
     if mark_decided(change, at, slot, slot.scheduled) {

@@ -81,6 +81,9 @@ impl LogCommand for Define {
         if self.wanted.types().any(|spec| !spec.public_files.is_empty()) {
             return Some(Feature::PublicFiles);
         }
+        if self.wanted.types().flat_map(|spec| &spec.crons).any(|cron| cron.lets_sleep) {
+            return Some(Feature::CronsThatLetSleep);
+        }
         let is_for_templates =
             matches!(self.operation, Operation::Transfer(DataSource::Scrubbed(_) | DataSource::Template(_)));
         if is_for_templates || self.wanted.previews.options != self.before.previews.options {

@@ -9,7 +9,6 @@ use common::previews::{LIMIT_MAX, PreviewOptions};
 use common::protocol::Feature;
 use common::rules::Maintenance;
 use common::settings::{SETTINGS_MAX, Settings, VALUE_MAX_BYTES, VariableName};
-use common::version_checks::HOSTNAMES_PER_VERSION_MAX;
 
 use crate::crons::{added, versions};
 use crate::definition::{invalid, stopping, variable_name};
@@ -32,7 +31,7 @@ use crate::replay::ReplayRule;
 use crate::repositories::previews::set_repository;
 use crate::repositories::watch::inherit_from;
 use crate::routes::claims::release_claims;
-use crate::routes::domains::{check_domain, check_primary, make_primary};
+use crate::routes::domains::{check_domain, check_primary, domains_max, make_primary};
 use crate::routes::rules::{check_rules, store_rule};
 use crate::services::attached::check_service_name;
 use crate::state::State;
@@ -179,7 +178,7 @@ fn check_sizes(
         ("channels from one user", channels_of_author.saturating_add(added), CHANNELS_PER_AUTHOR_MAX),
         ("log drains", wanted.drains.len(), LOG_DRAINS_PER_APPLICATION_MAX),
         ("added crons", wanted.crons.len(), ADDED_CRONS_MAX),
-        ("domains", wanted.domains.len(), HOSTNAMES_PER_VERSION_MAX),
+        ("domains", wanted.domains.len(), domains_max(state)),
         ("kept paths", wanted.keep.len(), common::application::keep::PATHS_MAX),
         ("added services", wanted.services.len(), ADDED_SERVICES_MAX),
         ("bytes of overrides", override_sizes.sum(), VALUE_MAX_BYTES),

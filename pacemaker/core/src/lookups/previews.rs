@@ -36,7 +36,7 @@ pub fn is_disposable(state: &State, application: &Application) -> bool {
 }
 
 /// True for a preview or a template whose original was deleted. The leader is about to delete it too.
-pub(crate) fn is_orphan(state: &State, application: &Application) -> bool {
+pub fn is_orphan(state: &State, application: &Application) -> bool {
     let is_tagged = state.workspaces.get(&application.workspace).is_some_and(|own| own.tags.contains_key(PREVIEW_OF));
     state.supports(Feature::SafePreviews) && is_tagged && preview_source(state, application).is_none()
 }

@@ -192,13 +192,13 @@ impl Certificates {
             .rfind(|certificate| certificate.signer.as_ref() == Some(&signer) && certificate.names.contains(name))
     }
 
-    /// The certificates that routers need, each with the names that it serves.
-    pub fn in_use(&self) -> Vec<(BTreeSet<String>, &KnownCertificate)> {
+    /// The certificates that routers need, each with its number and the names that it serves.
+    pub fn in_use(&self) -> Vec<(u64, BTreeSet<String>, &KnownCertificate)> {
         let by_name = self.by_name();
         self.known
-            .values()
-            .map(|certificate| (by_name.names_of(certificate), certificate))
-            .filter(|(names, _)| !names.is_empty())
+            .iter()
+            .map(|(number, certificate)| (*number, by_name.names_of(certificate), certificate))
+            .filter(|(_, names, _)| !names.is_empty())
             .collect()
     }
 

@@ -200,6 +200,9 @@ pub struct AccessToken {
     /// The workspaces in which it has the role too. A program that ignores this field sees a narrower token.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub other_workspaces: BTreeSet<WorkspaceId>,
+    /// True if it can only manage the domains of the application in its scope.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub domains_only: bool,
     /// When it was created.
     pub created: Timestamp,
     /// Who created the token.

@@ -88,6 +88,9 @@ impl LogCommand for Deploy {
         if self.spec.instance_types.iter().any(|spec| !spec.public_files.is_empty()) {
             return Some(Feature::PublicFiles);
         }
+        if self.spec.instance_types.iter().flat_map(|spec| &spec.crons).any(|cron| cron.lets_sleep) {
+            return Some(Feature::CronsThatLetSleep);
+        }
         self.spec.is_observed.then_some(Feature::OnePlan)
     }
 

@@ -8,6 +8,7 @@ use common::protocol::Feature;
 use common::version_checks::HOSTNAMES_PER_VERSION_MAX;
 use serde::{Deserialize, Serialize};
 
+use crate::limits::DOMAINS_MAX;
 use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::applications::Application;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
@@ -93,8 +94,9 @@ impl LogCommand for AddDomain {
         }
         let instance_type = self.serving_type(application)?;
         let only_chooses = self.is_primary.is_some() && application.domains.contains_key(name);
-        if application.domains.len() >= HOSTNAMES_PER_VERSION_MAX && !only_chooses {
-            let reason = format!("an application can have at most {HOSTNAMES_PER_VERSION_MAX} domains");
+        let limit = domains_max(change.state);
+        if application.domains.len() >= limit && !only_chooses {
+            let reason = format!("an application can have at most {limit} domains");
             return Err(RejectionCode::LimitExceeded.with(reason));
         }
 
@@ -145,6 +147,11 @@ impl LogCommand for RemoveDomain {
     }
 }
 
+/// The number of domains that an application can have.
+pub(crate) fn domains_max(state: &State) -> usize {
+    if state.supports(Feature::ManyDomains) { DOMAINS_MAX } else { HOSTNAMES_PER_VERSION_MAX }
+}
+
 /// Makes a domain of the application the primary domain of its type, instead of another.
 pub(crate) fn make_primary(application: &mut Application, name: &HostPattern) {
     let domains = &application.domains;
@@ -164,7 +171,7 @@ pub(crate) fn check_primary(name: &HostPattern, redirect_to: Option<&HostPattern
 
 /// The hostname to which a domain redirects.
 pub fn redirect_of(application: &Application, domain: &str) -> Option<HostPattern> {
-    application.rules.redirects.iter().find(|(name, _)| name.as_str() == domain).map(|(_, target)| target.clone())
+    application.rules.redirects.get(domain).cloned()
 }
 
 fn find_application<'change>(

@@ -24,8 +24,14 @@ pub fn type_that_answers<'version>(
     version: &'version Version,
     wanted: &InstanceTypeName,
 ) -> Option<&'version InstanceTypeName> {
-    let routed = public_type_names(version);
-    routed.iter().find(|name| **name == wanted).copied().or_else(|| default_type(&routed))
+    answering_type(&public_type_names(version), wanted)
+}
+
+fn answering_type<'version>(
+    routed: &[&'version InstanceTypeName],
+    wanted: &InstanceTypeName,
+) -> Option<&'version InstanceTypeName> {
+    routed.iter().find(|name| **name == wanted).copied().or_else(|| default_type(routed))
 }
 
 pub(crate) fn public_type_names(version: &Version) -> Vec<&InstanceTypeName> {
@@ -98,14 +104,15 @@ pub fn current_hostnames(
     version: &Version,
     instance_type: &InstanceTypeSpec,
 ) -> Vec<String> {
+    let routed = public_type_names(version);
     // The manifest takes precedence for the same name.
     let domain_names = application
         .domains
         .iter()
-        .filter(|(name, type_name)| {
-            type_that_answers(version, type_name) == Some(&instance_type.name) && !in_manifest(version, name)
+        .filter(|(name, wanted)| {
+            answering_type(&routed, wanted) == Some(&instance_type.name) && !in_manifest(version, name)
         })
-        .map(|(name, _)| name.to_string());
+        .map(|(name, _)| name.as_str().to_owned());
 
     short_hostnames(state, application, &instance_type.name)
         .chain(type_hostnames(state, application, &instance_type.name))

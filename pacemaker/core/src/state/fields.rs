@@ -24,6 +24,7 @@ use crate::records::procedures::Procedure;
 use crate::records::protection::Approvals;
 use crate::records::services::Offers;
 use crate::records::settings::Registry;
+use crate::records::shared_map::SharedMap;
 use crate::records::usage::UsageLedger;
 use crate::records::users::{AccessToken, Change, Users};
 use crate::state::State;
@@ -50,7 +51,7 @@ impl State {
     }
 
     /// The jobs by ID.
-    pub fn job_records(&self) -> &BTreeMap<JobId, JobRecord> {
+    pub fn job_records(&self) -> &SharedMap<JobId, JobRecord> {
         &self.jobs
     }
 
@@ -60,18 +61,13 @@ impl State {
     }
 
     /// The routing table, by application, so that a change recomputes only one part.
-    pub fn route_table(&self) -> &BTreeMap<ApplicationId, BTreeMap<String, Route>> {
+    pub fn route_table(&self) -> &SharedMap<ApplicationId, BTreeMap<String, Route>> {
         &self.table
     }
 
     /// The log index of the last change to each application's part of `table`.
     pub fn route_changes(&self) -> &BTreeMap<ApplicationId, Generation> {
         &self.route_changes
-    }
-
-    /// The entries of `route_changes`, in the order of the changes.
-    pub fn changed_routes(&self) -> &BTreeSet<(Generation, ApplicationId)> {
-        &self.changed_routes
     }
 
     /// Applications in the order of their last changes, for planners.

@@ -23,6 +23,8 @@ pub struct Holder {
     pub is_login: bool,
     /// True for a session that has no rights until its user has set up the second factor that the cluster requires.
     pub lacks_second_factor: bool,
+    /// True for a token that has its rights only for the domains of its application.
+    pub domains_only: bool,
     /// What the holder may do.
     pub rights: Rights,
     /// When the secret expires, by the wall clock.
@@ -44,6 +46,7 @@ pub fn holder(state: &State, hash: &str) -> Option<Holder> {
             user: token.owner.clone(),
             is_login: false,
             lacks_second_factor: false,
+            domains_only: token.domains_only,
             rights: Rights { grants: token.grants(), within },
             expires: token.expires,
             last_used: token.last_used,
@@ -73,6 +76,7 @@ pub fn holder(state: &State, hash: &str) -> Option<Holder> {
         user: None,
         is_login: false,
         lacks_second_factor: false,
+        domains_only: false,
         rights: Rights::of(Grant::ALL),
         expires: None,
         last_used: None,
@@ -87,6 +91,7 @@ fn logged_in_user(state: &State, name: &UserName, login: TokenId) -> Option<Hold
         user: Some(name.clone()),
         is_login: true,
         lacks_second_factor: false,
+        domains_only: false,
         rights: Rights { grants: rights::grants_of(state, state.people.persons.get(name)?), within: None },
         expires: None,
         last_used: None,

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use common::digest::Digest;
 use common::id::{TokenId, WorkspaceId};
+use common::protocol::Feature;
 use common::rights::UserRole;
 use common::time::Timestamp;
 use common::user::UserName;
@@ -39,6 +40,9 @@ pub struct CreateToken {
     /// The workspaces in which it has the role too. With these, the scope must be a workspace.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub other_workspaces: BTreeSet<WorkspaceId>,
+    /// True if it can only manage the domains of the application in its scope.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub domains_only: bool,
     /// When it expires, by the wall clock.
     pub expires: Option<Timestamp>,
     /// The user who creates it.
@@ -47,7 +51,13 @@ pub struct CreateToken {
 }
 
 impl CreateToken {
-    fn check_workspaces(&self) -> Result<(), Rejection> {
+    fn check_scope(&self) -> Result<(), Rejection> {
+        let is_for_application = matches!(self.scope, Scope::Application(_));
+        if self.domains_only && (!is_for_application || self.role != UserRole::Developer) {
+            return Err(
+                RejectionCode::Invalid.with("a token for domains needs an application, and the role `developer`")
+            );
+        }
         if !self.other_workspaces.is_empty() && !matches!(self.scope, Scope::Workspace(_)) {
             return Err(RejectionCode::Invalid.with(
                 "a token for an application or for the whole cluster cannot have other workspaces: \
@@ -63,11 +73,17 @@ impl CreateToken {
 }
 
 impl LogCommand for CreateToken {
+    fn needs(&self) -> Option<Feature> {
+        self.domains_only.then_some(Feature::DomainTokens)
+    }
+
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         let mut scopes = vec![describe_scope(state, self.scope)];
         scopes.extend(self.other_workspaces.iter().map(|id| describe_scope(state, Scope::Workspace(*id))));
 
-        let text = format!("created the token `{}` with the role `{}`{}", self.name, self.role, scopes.join(" and"));
+        let limit = if self.domains_only { ", only for its domains" } else { "" };
+        let text =
+            format!("created the token `{}` with the role `{}`{}{limit}", self.name, self.role, scopes.join(" and"));
         Some(AuditMessage::access(text))
     }
 
@@ -96,7 +112,7 @@ impl LogCommand for CreateToken {
             )));
         }
 
-        self.check_workspaces()?;
+        self.check_scope()?;
         if let Some(owner) = &self.owner {
             check_user_token(change.state, owner, &self.name)?;
         }
@@ -111,6 +127,7 @@ impl LogCommand for CreateToken {
             role: self.role,
             scope: self.scope,
             other_workspaces: self.other_workspaces.clone(),
+            domains_only: self.domains_only,
             created: change.now(),
             by: change.author.clone(),
             owner: self.owner.clone(),

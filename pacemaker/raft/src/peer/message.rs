@@ -87,6 +87,8 @@ pub enum PeerResponse {
     Unknown(String),
     /// To [`Request::Report`], instead of `Done`: the node's router lacks instances that another router reaches.
     RouterCutOff,
+    /// To [`Request::Report`]: it has only changes, and the leader lacks the report that they refer to.
+    WholeReportNeeded,
 }
 
 /// The status that a pacemaker reports about itself.

@@ -17,6 +17,7 @@ use tokio::time::timeout;
 
 use super::dns::DnsEditor;
 use super::http::Http;
+use super::lanes::{LookupKind, OrderKind, recently_signed};
 use super::lookup::{LookupResult, Resolution, resolve};
 use super::pem::ParsedCertificate;
 use super::sealed::{KEY_SEAL_NAME, seal_certificate};
@@ -31,6 +32,8 @@ const DELAY_MIN: Span = Span::seconds(15 * 60);
 const OUTAGE_DELAY: Span = Span::seconds(5 * 60);
 /// The longest time for the authority and the DNS together.
 const ISSUANCE_TIMEOUT: Duration = Duration::from_secs(600);
+/// The reason of a hostname that must wait for its share of the authority's limit.
+const WAITS_FOR_LIMIT: &str = "it waits for its turn, because the authority accepts only 300 orders in three hours";
 
 /// Why a hostname got no certificate.
 struct IssueFailure {
@@ -57,7 +60,7 @@ enum DnsStatus {
     /// The name is a wildcard, or leads elsewhere, such as to a proxy. A record in its zone proves control of it.
     Provable(DnsEditor),
     /// Nothing answers from here. From outside, a router may still be reachable.
-    Unreachable,
+    Unreachable { is_router: bool },
     /// Asking the authority is useless, for this reason.
     Closed(String),
 }
@@ -79,33 +82,50 @@ impl CertificateIssuer {
             return true;
         };
 
-        let Ok(_permit) = self.permits.acquire().await else {
-            return true;
+        let dns_status = match &authority {
+            Authority::Own(_) => DnsStatus::Open,
+            Authority::Acme(acme) => self.dns_status(acme, &due).await,
         };
+        let kind = match &dns_status {
+            DnsStatus::Closed(reason) => {
+                self.record_lookup(name, reason.clone(), due.paused_until).await;
+                return false;
+            }
+            // The authority's last answer is still the reason.
+            DnsStatus::Unreachable { .. } if due.paused_until.is_some() => return false,
+            DnsStatus::Unreachable { is_router: false } if due.ends.is_none() || due.failures > 0 => {
+                OrderKind::Doubtful
+            }
+            _ if due.ends.is_some() => OrderKind::Renewal,
+            _ => OrderKind::First,
+        };
+
+        let _turn = self.lanes.order(kind).await;
+        // The wait may have been long.
+        let now = wall_clock();
+        if self.context.read(|state| due_certificate(state, name, now).is_none()) {
+            return true;
+        }
         if let Some(until) = self.limited_until(&authority, now) {
             self.postpone(name, until).await;
             return true;
         }
-
-        let dns_status = match &authority {
-            Authority::Own(_) => DnsStatus::Open,
-            Authority::Acme(acme) => self.dns_status(acme, name).await,
-        };
-        match dns_status {
-            DnsStatus::Open | DnsStatus::Provable(_) => {
-                self.obtain(&authority, &due, &dns_status).await;
-            }
-            DnsStatus::Unreachable if due.paused_until.is_none() => {
-                self.obtain(&authority, &due, &dns_status).await;
-            }
-            // The authority's last answer is still the reason.
-            DnsStatus::Unreachable => return false,
-            DnsStatus::Closed(reason) => {
-                self.record_lookup(name, reason, due.paused_until).await;
-                return false;
-            }
+        if !self.take_share(&authority, kind, now) {
+            self.record_lookup(name, WAITS_FOR_LIMIT.to_owned(), due.paused_until).await;
+            return false;
         }
+
+        self.obtain(&authority, &due, &dns_status).await;
         true
+    }
+
+    /// False if an order must wait, so that the cluster stays within the limit of its authority.
+    fn take_share(&self, authority: &Authority, kind: OrderKind, now: Timestamp) -> bool {
+        let Authority::Acme(acme) = authority else {
+            return true;
+        };
+        let signed = self.context.read(|state| recently_signed(state, acme, now));
+        signed.is_none_or(|signed| self.lanes.take_share(kind, signed, now))
     }
 
     fn limited_until(&self, authority: &Authority, now: Timestamp) -> Option<Timestamp> {
@@ -129,12 +149,15 @@ impl CertificateIssuer {
     }
 
     /// Whether the authority would find a router of this cluster.
-    async fn dns_status(&self, acme: &Acme, name: &str) -> DnsStatus {
+    async fn dns_status(&self, acme: &Acme, due: &DueCertificate) -> DnsStatus {
+        let name = due.name.as_str();
         let editor = DnsEditor::of(name, &self.context);
         if name.starts_with("*.") {
             return editor.map_or_else(DnsStatus::Closed, DnsStatus::Provable);
         }
 
+        let has_failed = self.context.read(|state| state.certificates().failures.contains_key(name));
+        let _turn = self.lanes.lookup(if has_failed { LookupKind::Repeated } else { LookupKind::First }).await;
         let (lookup, routers) = self.resolve(name, acme.port).await;
         let thumbprint = acme.account.as_ref().map(|account| &account.thumbprint);
 
@@ -145,7 +168,9 @@ impl CertificateIssuer {
             Resolution::Here(_) => DnsStatus::Open,
             // A hook may only know the zone of a wildcard.
             _ if let Ok(provider @ DnsEditor::Provider(_)) = editor => DnsStatus::Provable(provider),
-            Resolution::Unreachable => DnsStatus::Unreachable,
+            Resolution::Unreachable => {
+                DnsStatus::Unreachable { is_router: lookup.addresses.iter().any(|address| routers.contains(address)) }
+            }
             Resolution::Unknown | Resolution::Elsewhere | Resolution::Cloudflare => {
                 lookup.missing(name, acme.port, &routers).map_or(DnsStatus::Open, DnsStatus::Closed)
             }
@@ -221,7 +246,7 @@ impl CertificateIssuer {
             why: cause,
             again: now.after(delay),
             is_refusal,
-            is_unreachable: is_refusal && matches!(status, DnsStatus::Unreachable),
+            is_unreachable: is_refusal && matches!(status, DnsStatus::Unreachable { .. }),
             limited_at: matches!(retry, RetryRule::Limit(_)).then_some(now),
         })
         .await;
@@ -281,7 +306,7 @@ impl CertificateIssuer {
         let names = self.context.read(|state| names_in_order(state, name));
         let dns = match status {
             DnsStatus::Provable(editor) => Some(editor),
-            DnsStatus::Open | DnsStatus::Unreachable | DnsStatus::Closed(_) => None,
+            DnsStatus::Open | DnsStatus::Unreachable { .. } | DnsStatus::Closed(_) => None,
         };
 
         let ordering = async {

@@ -11,6 +11,7 @@ use pacemaker_core::State;
 use pacemaker_core::command::{Command, RenewEarly};
 use pacemaker_core::records::certificates::{Acme, Authority, KnownCertificate};
 
+use super::lanes::LookupKind;
 use super::{CertificateIssuer, acme, limits};
 use crate::duties::runner::{AttemptOutcome, Duty};
 
@@ -54,7 +55,7 @@ impl Duty for RenewalInformation {
             return AttemptOutcome::Done;
         };
 
-        let _permit = self.0.permits.acquire().await;
+        let _permit = self.0.lanes.lookup(LookupKind::Repeated).await;
         let delay = self.check(&acme, name, &certificate).await.unwrap_or_else(|reason| {
             tracing::debug!(hostname = name, reason, "could not get renewal information");
             RETRY_DELAY

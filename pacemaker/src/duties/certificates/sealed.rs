@@ -6,6 +6,8 @@ use common::secret::Secret;
 use pacemaker_core::State;
 use pacemaker_core::records::certificates::{Authority, ExternalAccount, KnownCertificate, Origin};
 use pacemaker_core::records::settings::Sealed;
+use pacemaker_views::certificates::for_routers::missing_at_router;
+use pacemaker_views::changes::Follower;
 
 use super::pem::ParsedCertificate;
 use crate::auth::sealing::{OpenError, Sealer};
@@ -58,16 +60,18 @@ pub(crate) fn generation_for_routers(state: &State) -> Generation {
     state.certificates().generation.max(first)
 }
 
-/// The certificates for routers, with open keys.
-pub(crate) fn for_routers(state: &State, sealer: &Sealer) -> Certificates {
+/// The certificates that a router lacks, with open keys.
+pub(crate) fn for_routers(state: &State, sealer: &Sealer, router: Follower) -> Certificates {
     let certificates = state.certificates();
     let account = match &certificates.authority {
         Some(Authority::Acme(acme)) => acme.account.as_ref(),
         Some(Authority::Own(_)) | None => None,
     };
 
-    let open = |(names, certificate): (_, &KnownCertificate)| match sealer.open(KEY_SEAL_NAME, &certificate.key.0) {
-        Ok(key) => Some(Certificate { names, chain: certificate.chain.clone(), key: Secret::new(key) }),
+    let open = |(number, names, certificate): (_, _, &KnownCertificate)| match sealer
+        .open(KEY_SEAL_NAME, &certificate.key.0)
+    {
+        Ok(key) => Some(Certificate { number, names, chain: certificate.chain.clone(), key: Secret::new(key) }.into()),
         Err(error) => {
             tracing::error!(
                 names = ?certificate.names,
@@ -78,10 +82,13 @@ pub(crate) fn for_routers(state: &State, sealer: &Sealer) -> Certificates {
         }
     };
 
+    let missing = missing_at_router(state, router);
     Certificates {
+        continuity: missing.continuity,
+        checksum: missing.checksum,
         generation: generation_for_routers(state),
         tickets: sealer.router_secret(),
         thumbprint: account.map(|account| account.thumbprint.clone()),
-        certificates: certificates.in_use().into_iter().filter_map(open).collect(),
+        certificates: missing.certificates.into_iter().filter_map(open).collect(),
     }
 }

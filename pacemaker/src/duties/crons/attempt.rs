@@ -8,7 +8,8 @@ use std::time::Duration;
 use std::{fmt, io};
 
 use common::application::{CronMethod, renewal};
-use common::id::{InstanceId, RunId};
+use common::id::InstanceId;
+use common::routing_table::WakeReason;
 use common::secret::Secret;
 use common::time::Span;
 use futures_util::future::BoxFuture;
@@ -16,7 +17,7 @@ use http::Method;
 use node::dialer::Stream;
 use pacemaker_core::records::crons::decision::CronResult;
 use pacemaker_views::crons::calls::{CronCall, CronTarget, CronToken, TOKEN_VARIABLE};
-use pacemaker_views::routes::table::sleep_for_cron;
+use pacemaker_views::routes::table::sleep_of;
 use tokio::sync::oneshot;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -168,11 +169,11 @@ impl CronCaller {
 
     async fn perform(&self, attempt: Attempt, progress: &mut AttemptProgress) -> Verdict {
         let Attempt { call, targets, may_send, .. } = attempt;
-        let (target, _guard, stream) = match self.connect(call.run, &targets, progress).await {
+        let (target, _guard, stream) = match self.connect(&call, &targets, progress).await {
             Ok(connected) => connected,
             Err(verdict) => return verdict,
         };
-        let _awake = self.keep_awake(target);
+        let _awake = self.keep_awake(target, call.wake_reason);
 
         let (mut request_context, mut next) = prepare(&call);
         request_context.key = request_context.key.as_ref().map(|key| self.context.sealer.cron_key(key));
@@ -241,10 +242,10 @@ impl CronCaller {
     }
 
     /// Waits until an instance is awake. Returns the time until it must be asked again; none if it never sleeps.
-    async fn wake(&self, target: CronTarget) -> Option<Duration> {
-        let sleep = self.context.read(|state| sleep_for_cron(state, target.instance))?;
+    async fn wake(&self, target: CronTarget, reason: WakeReason) -> Option<Duration> {
+        let sleep = self.context.read(|state| sleep_of(state, target.instance))?;
         let waker = self.one_offs.waker();
-        waker.wake(target.instance, target.address, &sleep).await;
+        waker.wake_for(reason, target.instance, target.address, &sleep).await;
         Some(renewal(sleep.after).duration())
     }
 
@@ -253,10 +254,10 @@ impl CronCaller {
     }
 
     /// Keeps an instance awake until the result is dropped.
-    fn keep_awake(&self, target: CronTarget) -> AbortOnDropHandle<()> {
+    fn keep_awake(&self, target: CronTarget, reason: WakeReason) -> AbortOnDropHandle<()> {
         let caller = self.clone();
         AbortOnDropHandle::new(host::spawn(async move {
-            while let Some(delay) = caller.wake(target).await {
+            while let Some(delay) = caller.wake(target, reason).await {
                 host::delay(delay).await;
             }
         }))
@@ -265,14 +266,14 @@ impl CronCaller {
     /// Connects to an instance, or to another instance if that fails.
     async fn connect(
         &self,
-        run: RunId,
+        call: &CronCall,
         targets: &[CronTarget],
         progress: &mut AttemptProgress,
     ) -> Result<(CronTarget, CallGuard, Stream), Verdict> {
         let mut tried = Vec::new();
         let mut first_refusal = String::new();
-        while let Some((target, guard)) = self.balancer.pick(run, targets, &tried) {
-            self.wake(target).await;
+        while let Some((target, guard)) = self.balancer.pick(call.run, targets, &tried) {
+            self.wake(target, call.wake_reason).await;
             progress.instance = Some(target.instance);
             let limit = if tried.len() + 1 < targets.len() { CONNECT_TIMEOUT } else { LAST_CONNECT_TIMEOUT };
             match self.dial(target.address, limit).await {

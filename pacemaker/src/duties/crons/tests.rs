@@ -4,6 +4,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 
 use common::application::{CronKey, CronMethod};
 use common::id::{ApplicationId, InstanceId, RunId, VersionNumber};
+use common::routing_table::WakeReason;
 use common::secret::Secret;
 use common::time::Span;
 use pacemaker_client::Connections;
@@ -24,6 +25,7 @@ fn call() -> CronCall {
     CronCall {
         run: RunId(7),
         attempt: 1,
+        wake_reason: WakeReason::Request,
         scheduled: Timestamp(60_000),
         application: ApplicationId(1),
         cron: key(),

@@ -39,7 +39,7 @@ const ALL_STEPS: u64 = u64::MAX;
 const WARM_UP: Span = Span::seconds(10);
 
 fn subjects(seconds: u64, by: SeriesGrouping, application: Option<ApplicationId>) -> StatisticsRequest {
-    StatisticsRequest { window: Window::recent(seconds, STEP_SECONDS, wall_clock()), by: Some(by), application }
+    StatisticsRequest::new(Window::recent(seconds, STEP_SECONDS, wall_clock()), Some(by), application)
 }
 
 /// The sum of the last `count` steps.
@@ -56,7 +56,7 @@ pub(crate) async fn recent_traffic(
     statistics: &StatisticsCollector,
     replica: &Replica,
 ) -> BTreeMap<ApplicationId, Traffic> {
-    let subjects = subjects(60, SeriesGrouping::Application, None);
+    let subjects = StatisticsRequest { needs_requests: true, ..subjects(60, SeriesGrouping::Application, None) };
     let answers = statistics.query(subjects, replica.read(State::nodes)).await;
 
     answers

@@ -248,7 +248,7 @@ impl Sources {
     /// The statistics of the nodes that a forecast is based on, and their window.
     async fn forecast_statistics(&self) -> (Arc<MergedStatistics>, Window) {
         let window = Window::recent(FORECAST_HISTORY_SECONDS, FORECAST_STEP_SECONDS, wall_clock());
-        let request = StatisticsRequest { window, by: None, application: None };
+        let request = StatisticsRequest::new(window, None, None);
         (self.statistics.query(request, self.replica.read(State::nodes)).await, window)
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::net::IpAddr;
 
-use common::api::{account, sessions};
+use common::api::{Method, account, applications, cluster, domains, nodes, sessions};
 use common::id::TokenId;
 use common::rights::UserRole;
 use common::secret::Secret;
@@ -27,6 +27,18 @@ const ROLES_NAMED: usize = 3;
 /// What a session can use while it lacks a required second factor: enough to set that up, and to log out.
 const SETUP_ROUTES: [&str; 4] =
     [account::VIEW.path, account::SET_SECOND_FACTOR.path, sessions::WHOAMI.path, sessions::LOG_OUT.path];
+
+/// The routes that a token for domains can use: the domains, and enough for `pm` to log in and to find the application.
+const DOMAIN_ROUTES: [(Method, &str); 8] = [
+    (domains::LIST.method, domains::LIST.path),
+    (domains::ADD.method, domains::ADD.path),
+    (domains::CHECK.method, domains::CHECK.path),
+    (domains::REMOVE.method, domains::REMOVE.path),
+    (applications::LIST.method, applications::LIST.path),
+    (sessions::WHOAMI.method, sessions::WHOAMI.path),
+    (cluster::VIEW.method, cluster::VIEW.path),
+    (nodes::PACEMAKERS.method, nodes::PACEMAKERS.path),
+];
 
 /// The holder of a token.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -68,6 +80,18 @@ impl User {
             "This cluster requires two-factor authentication. Sign in to the console with your password, and set it \
              up there.",
         ))
+    }
+
+    /// Refuses a token for domains everywhere else. So a new endpoint is closed to it by default.
+    pub(super) fn check_domains_only(&self, method: &str, route: &str) -> ApiResult<()> {
+        let is_open = |(open, path): &(Method, &str)| open.as_str().eq_ignore_ascii_case(method) && *path == route;
+        if !self.holder.domains_only || DOMAIN_ROUTES.iter().any(is_open) {
+            return Ok(());
+        }
+        Err(Failure::token_forbids(format!(
+            "The token `{}` can only list, add, check and remove the domains of its application.",
+            self.holder.name
+        )))
     }
 
     /// The author to record with a change.

@@ -48,10 +48,8 @@ pub(super) fn disclose(mut assignment: Assignment, caller: &Caller, sealer: &Sea
 
 fn environments(assignment: &mut Assignment) -> impl Iterator<Item = Environment<'_>> {
     let commands = assignment.commands.iter_mut().map(|command| &mut command.instance);
-    let instances = assignment.instances.iter_mut().chain(commands).map(|instance| Environment {
-        env: &mut instance.env,
-        secrets: &mut instance.secrets,
-        services: &mut instance.services,
+    let instances = assignment.instances.iter_mut().map(|instance| &mut **instance).chain(commands).map(|instance| {
+        Environment { env: &mut instance.env, secrets: &mut instance.secrets, services: &mut instance.services }
     });
     let builds = assignment.builds.iter_mut().map(|build| Environment {
         env: &mut build.env,

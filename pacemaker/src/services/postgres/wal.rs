@@ -15,7 +15,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use common::digest::Digest;
 use common::time::Timestamp;
-use common::wal_archive::{FilePart, MARKER_PREFIX, SLOT};
+use common::wal_archive::{FilePart, MARKER_PREFIX, SLOT, TRANSACTIONS};
 use futures_util::{StreamExt as _, stream};
 use pacemaker_core::records::backups::archives::LogHead;
 use tokio_postgres::types::ToSql;
@@ -33,9 +33,6 @@ const PARTS_IN_FLIGHT: usize = 16;
 const TAIL_BYTES: u64 = 256;
 /// The time limit of a query. The slowest query waits for a checkpoint.
 const QUERY_LIMIT: Duration = Duration::from_secs(600);
-/// The number of transactions that have ended, whether they were committed or not.
-const TRANSACTIONS: &str = "(SELECT pg_snapshot_xmax(s)::text::bigint - (SELECT count(*) FROM pg_snapshot_xip(s)) \
-    FROM pg_current_snapshot() AS s)";
 
 /// A session of the administrator; clones share it.
 #[derive(Clone)]

@@ -122,6 +122,7 @@ async fn create_workspace_token(client: &Client, name: &str, role: UserRole, wor
         role,
         workspace: Some(WorkspaceStub::parse(workspace).unwrap()),
         other_workspaces: Vec::new(),
+        domains_only: false,
         application: None,
         whole_cluster: false,
         ttl: None,

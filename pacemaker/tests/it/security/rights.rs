@@ -378,6 +378,7 @@ async fn make_token(cluster: &SecureCluster, name: &str, role: UserRole, workspa
         role,
         workspace: workspace.map(|stub| WorkspaceStub::parse(stub).unwrap()),
         other_workspaces: Vec::new(),
+        domains_only: false,
         application: None,
         whole_cluster: workspace.is_none(),
         ttl: None,

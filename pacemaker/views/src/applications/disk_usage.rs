@@ -46,7 +46,7 @@ pub fn disks(state: &State, measured: Vec<(Node, Result<DiskMeasurement, String>
 
 fn owners(state: &State) -> Owners<'_> {
     let mut owners = Owners::default();
-    for (id, application) in state.applications() {
+    for (id, application) in state.applications().iter() {
         for backup in application.backup_contents() {
             owners.packages.insert(&backup.digest, (*id, |row| &mut row.backups));
         }

@@ -58,10 +58,15 @@ pub fn job_view(state: &State, job: JobId, routers: RouterPorts) -> Option<JobVi
     })
 }
 
-/// Applications as the API shows them.
-pub fn application_views(state: &State, routers: RouterPorts) -> Vec<ApplicationView> {
+/// The chosen applications as the API shows them.
+pub fn application_views(
+    state: &State,
+    routers: RouterPorts,
+    is_chosen: impl Fn(&Application) -> bool,
+) -> Vec<ApplicationView> {
     let addresses = addresses::addresses(state, routers);
-    state.applications().values().filter_map(|application| view(state, application, &addresses)).collect()
+    let chosen = state.applications().values().filter(|application| is_chosen(application));
+    chosen.filter_map(|application| view(state, application, &addresses)).collect()
 }
 
 /// One application.

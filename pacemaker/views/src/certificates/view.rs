@@ -80,8 +80,8 @@ pub(crate) fn expiring_certificates(state: &State, now: Timestamp) -> Vec<Expiri
         .certificates()
         .in_use()
         .iter()
-        .filter(|(_, certificate)| is_overdue(certificate, now) && is_needed(certificate))
-        .map(|(names, certificate)| {
+        .filter(|(.., certificate)| is_overdue(certificate, now) && is_needed(certificate))
+        .map(|(_, names, certificate)| {
             let names: Vec<&str> = names.iter().map(String::as_str).collect();
             let failure = names.iter().find_map(|name| state.certificates().failures.get(*name));
             let advice = match (failure, certificate.origin) {
@@ -107,9 +107,10 @@ pub fn domains_view(state: &State, application: ApplicationId) -> Option<Vec<Dom
 
     let by_name = state.certificates().by_name();
     let served = version.types().filter(|spec| spec.is_public()).flat_map(|spec| {
-        current_hostnames(state, application, version, spec).into_iter().enumerate().map(|(position, name)| {
-            // The generated hostnames come first, one for each hostname of the cluster, or two in a preview.
-            let short = short_hostnames(state, application, &spec.name).count();
+        // The generated hostnames come first, one for each hostname of the cluster, or two in a preview.
+        let short = short_hostnames(state, application, &spec.name).count();
+        let by_name = &by_name;
+        current_hostnames(state, application, version, spec).into_iter().enumerate().map(move |(position, name)| {
             let source = if spec.hostnames.iter().any(|hostname| hostname.as_str() == name) {
                 DomainSource::Manifest
             } else if position < cluster_hostnames(state).count().saturating_add(short) {

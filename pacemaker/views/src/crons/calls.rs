@@ -5,11 +5,13 @@ use std::net::SocketAddr;
 use common::application::{CronKey, CronMethod, CronSpec, InstanceTypeSpec};
 use common::id::{ApplicationId, InstanceId, NodeId, RunId, VersionNumber};
 use common::instance::InstanceState;
+use common::routing_table::WakeReason;
 use common::secret::Secret;
 use common::time::{Span, Timestamp};
 use pacemaker_core::State;
 use pacemaker_core::crons::specs::cron_spec;
 use pacemaker_core::jobs::lifecycle::is_busy_with;
+use pacemaker_core::lookups::previews::original_of;
 use pacemaker_core::records::applications::{Application, Version};
 use pacemaker_core::records::crons::RunPhase;
 use pacemaker_core::records::crons::decision::CronGrant;
@@ -64,6 +66,8 @@ pub struct CronCall {
     pub timeout: Span,
     /// The key that signs the request. None if the application was created by a program without crons.
     pub key: Option<Secret>,
+    /// Whether the request counts as a visit of an instance that may sleep.
+    pub wake_reason: WakeReason,
 }
 
 /// A bearer token, in the form in which the state has it.
@@ -156,6 +160,8 @@ pub fn cron_call(state: &State, grant: CronGrant, runner: NodeId) -> Option<Cron
     let spec = cron_spec(application, version, &run.cron)?;
     let instance_type = version.instance_type(&run.cron.instance_type)?;
 
+    let is_preview = original_of(state, application).is_some();
+
     Some(CronCall {
         run: run.id,
         attempt: run.attempts,
@@ -171,6 +177,7 @@ pub fn cron_call(state: &State, grant: CronGrant, runner: NodeId) -> Option<Cron
         token: token_of(version, instance_type),
         timeout: run.timeout,
         key: application.cron_key.clone(),
+        wake_reason: if spec.lets_sleep || is_preview { WakeReason::Background } else { WakeReason::Request },
     })
 }
 

@@ -2,7 +2,7 @@
 //!
 //! `plans`, `nightly`, `releases` and `cluster` find the backups that are due, and `test_restores` the tests. `buckets`
 //! and `replaced` find what can be deleted. `failing` reports the problems, `limit` the backups that grow too
-//! large, and `encryption` the readable objects.
+//! large, and `encryption` the readable objects. `unchanged` spares a sleeping database.
 
 pub mod buckets;
 pub mod cluster;
@@ -16,6 +16,7 @@ pub mod proofs;
 pub mod releases;
 pub mod replaced;
 pub mod test_restores;
+pub mod unchanged;
 pub mod unsaved;
 
 use common::time::Timestamp;

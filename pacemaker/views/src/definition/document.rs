@@ -208,7 +208,8 @@ fn check_document(definition: &Definition, document: &ApplicationDocument) -> Re
         return Err(invalid(format!("`{name}` is a secret: list it under `secrets`, or unset it first")));
     }
 
-    let changed_domains = document.domains.iter().filter(|(name, domain)| definition.domains.get(name) != Some(domain));
+    let changed_domains =
+        document.domains.iter().filter(|(name, domain)| definition.domains.get(*name) != Some(domain));
     let types = document.set.keys().filter(|instance_type| !definition.overrides.contains_key(instance_type));
     types
         .chain(document.quantities.keys())

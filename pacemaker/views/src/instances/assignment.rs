@@ -1,5 +1,6 @@
 //! What a node should run, derived from the state.
 
+mod changes;
 pub(super) mod commands;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -9,6 +10,7 @@ use common::application::image::{ImageSpec, RegistryAccess};
 use common::assignment::{
     AssignedBuild, AssignedInstance, AssignedRun, Assignment, PackageReference, PreviewBuild, Subject,
 };
+use common::changes::Continuity;
 use common::id::{InstanceId, InstanceTypeName, JobId, NodeId};
 use common::instance::InstanceGoal;
 use common::isolation::{Confinement, ISOLATED_VARIABLE};
@@ -18,6 +20,7 @@ use common::manifest::service::settings::SETTINGS_VARIABLE;
 use common::replication::{DIRECT_VARIABLE, SLOT_VARIABLE, STANDBY_SLOT};
 use common::rules::UPLOAD_LIMIT_VARIABLE;
 use common::secret::Secret;
+use common::server_sleep::{PERMISSION_VARIABLE, SLEEP_VARIABLE};
 use common::time::Span;
 use common::toolchain::{MAJOR_VARIABLE, OpenTools};
 use pacemaker_core::State;
@@ -33,12 +36,15 @@ use pacemaker_core::records::applications::{Application, TypeRef, Version};
 use pacemaker_core::records::certificates::Authority;
 use pacemaker_core::records::instances::Instance;
 use pacemaker_core::records::jobs::JobRecord;
+use pacemaker_core::records::nodes::NodeRecord;
 use pacemaker_core::records::settings::Sealed;
 use pacemaker_core::releases::change::settings_of_application;
 use pacemaker_core::services::{service_credentials, with_current_credentials};
 use pacemaker_core::toolchains::servers;
 
+use self::changes::AllowedCallers;
 use self::commands::assigned_commands;
+use crate::changes::Follower;
 use crate::crons::calls;
 use crate::data::standbys::files::fence::assigned_fences;
 use crate::instances::grace;
@@ -71,18 +77,39 @@ pub(crate) struct Environment {
 /// Returns the assignment that a node should run. `term` is the leader's term.
 pub fn assignment(state: &State, node: NodeId, term: u64) -> Option<Assignment> {
     let record = state.node_records().get(&node)?;
+    Some(with_instances(state, record, term, state.instances_of_node(record).filter(|instance| instance.assigned)))
+}
 
-    Some(Assignment {
+/// Like [`assignment`], but without the instances that the node already has.
+pub fn assignment_changes(state: &State, node: NodeId, term: u64, follower: Follower) -> Option<Assignment> {
+    let record = state.node_records().get(&node)?;
+    let allowed = AllowedCallers::of(state);
+    let mut continuity = follower.continuity(state, changes::basis(state, node, &allowed, follower.source));
+
+    let changed = state.instances_of_node(record).filter(|instance| instance.assigned).filter(|instance| {
+        let Some(application) = state.applications().get(&instance.application) else { return false };
+        let may_run = air_gaps::may_run_on(state, application, node);
+        may_run && !continuity.leaves_out(instance.id.0, changes::last_change(state, application, &allowed).0)
+    });
+    let assignment = with_instances(state, record, term, changed);
+    Some(Assignment { continuity, ..assignment })
+}
+
+fn with_instances<'a>(
+    state: &State,
+    record: &NodeRecord,
+    term: u64,
+    instances: impl Iterator<Item = &'a Instance>,
+) -> Assignment {
+    let node = record.node.id;
+    Assignment {
         cluster: state.cluster_id(),
         node_ttl: state.settings().node_ttl,
         node,
         term,
         generation: record.assignment_generation,
-        instances: state
-            .instances_of_node(record)
-            .filter(|instance| instance.assigned)
-            .filter_map(|instance| assigned_instance(state, instance))
-            .collect(),
+        continuity: Continuity::default(),
+        instances: instances.filter_map(|instance| Some(assigned_instance(state, instance)?.into())).collect(),
         builds: record.builds.iter().filter_map(|job| assigned_build(state, *job)).collect(),
         commands: assigned_commands(state, node),
         deleted_applications: record.deleted_applications.clone(),
@@ -92,7 +119,7 @@ pub fn assignment(state: &State, node: NodeId, term: u64) -> Option<Assignment> 
         boundary: isolation::boundary(state),
         fences: assigned_fences(state, node),
         shortened_grace: grace::shortened_on(state, node),
-    })
+    }
 }
 
 fn assigned_instance(state: &State, instance: &Instance) -> Option<AssignedInstance> {
@@ -231,7 +258,9 @@ fn add_server_variables(state: &State, application: &Application, node: NodeId, 
     }
 
     if let Some(limit) = sleep::idle_limit(state, application) {
-        env.insert(sleep::SLEEP_VARIABLE.to_owned(), limit.0.to_string());
+        env.insert(SLEEP_VARIABLE.to_owned(), limit.0.to_string());
+        let permission = serde_json::json!(sleep::permission(state, application));
+        env.insert(PERMISSION_VARIABLE.to_owned(), permission.to_string());
     }
 }
 

@@ -9,26 +9,21 @@ use common::application::InstanceTypeSpec;
 use common::id::{InstanceTypeName, VersionNumber};
 use common::manifest;
 use common::routing_table::Route;
-use pacemaker_core::State;
 use pacemaker_core::records::applications::{Application, Version};
 
-/// The hostnames whose owners have not set `https.redirect`.
-pub(super) fn default_hostnames(state: &State) -> BTreeSet<String> {
-    let mut hostnames = BTreeSet::new();
-    for (id, routes) in state.route_table() {
-        let Some(application) = state.applications().get(id) else { continue };
-
-        // A type can have hundreds of hostnames, and its manifest is parsed only once.
-        let mut has_choice: BTreeMap<(VersionNumber, &InstanceTypeName), bool> = BTreeMap::new();
-        for (hostname, route) in routes.iter().filter(|(_, route)| route.rules.tcp.is_none()) {
-            let is_chosen = versions_behind(application, route).any(|version| {
-                *has_choice
-                    .entry((version.number, &route.instance_type))
-                    .or_insert_with(|| sets_redirect(version, &route.instance_type))
-            });
-            if !is_chosen && !route.https.redirect {
-                hostnames.insert(hostname.clone());
-            }
+/// The hostnames among an application's routes for which its owner has not set `https.redirect`.
+pub(super) fn default_hostnames(application: &Application, routes: &BTreeMap<String, Route>) -> Vec<String> {
+    // A type can have thousands of hostnames, and its manifest is parsed only once.
+    let mut has_choice: BTreeMap<(VersionNumber, &InstanceTypeName), bool> = BTreeMap::new();
+    let mut hostnames = Vec::new();
+    for (hostname, route) in routes.iter().filter(|(_, route)| route.rules.tcp.is_none()) {
+        let is_chosen = versions_behind(application, route).any(|version| {
+            *has_choice
+                .entry((version.number, &route.instance_type))
+                .or_insert_with(|| sets_redirect(version, &route.instance_type))
+        });
+        if !is_chosen && !route.https.redirect {
+            hostnames.push(hostname.clone());
         }
     }
     hostnames

@@ -27,6 +27,11 @@ pub fn adds_first_domain(state: &State, command: &AddDomain) -> bool {
         return false;
     };
 
+    // This spares the definition of an application with many domains.
+    if application.primary_domains().contains_key(&instance_type) {
+        return false;
+    }
+
     let domain = DomainDocument { instance_type, redirect_to: command.redirect_to.clone(), primary: None };
     state.supports(Feature::PrimaryDomains) && is_first(&definition_of(state, application), &command.name, &domain)
 }
@@ -39,12 +44,11 @@ pub(crate) fn with_primary_domains(
     let mut candidates: BTreeMap<&InstanceTypeName, Vec<(Claim, &HostPattern)>> = BTreeMap::new();
     let was_primary =
         |name: &HostPattern| before.domains.get(name).is_some_and(|present| present.primary == Some(true));
+    let former = Vec::from_iter(domains.iter().filter(|(name, _)| was_primary(name)).map(|(_, domain)| domain));
     for (name, domain) in &domains {
-        let is_successor = domains.iter().any(|(other_name, other)| {
-            other.redirect_to.as_ref() == Some(name)
-                && other.instance_type == domain.instance_type
-                && was_primary(other_name)
-        });
+        let is_successor = former
+            .iter()
+            .any(|other| other.redirect_to.as_ref() == Some(name) && other.instance_type == domain.instance_type);
         let was_primary = was_primary(name) || is_successor;
         let claim = match domain.primary {
             Some(true) if !was_primary => Claim::Chosen,
@@ -89,11 +93,15 @@ fn is_first(before: &Definition, name: &HostPattern, domain: &DomainDocument) ->
         .iter()
         .filter(|(_, other)| other.instance_type == domain.instance_type && other.redirect_to.is_none())
         .map(|(name, _)| name);
-    let (wildcards, others): (Vec<_>, Vec<_>) = declared.chain(added).partition(|name| name.is_wildcard());
+    let present = declared.chain(added);
+    if !can_be_url(name, domain) || present.clone().any(|name| !name.is_wildcard()) {
+        return false;
+    }
+    let wildcards = Vec::from_iter(present);
 
     // A product with a wildcard gives each customer a name, so a name outside of it is a customer's own domain.
     let is_own = |wildcard: &&HostPattern| format!(".{name}").ends_with(wildcard.as_str().trim_start_matches('*'));
-    can_be_url(name, domain) && others.is_empty() && (wildcards.is_empty() || wildcards.iter().any(is_own))
+    wildcards.is_empty() || wildcards.iter().any(is_own)
 }
 
 /// The primary domain with which a type has started. None once the application no longer serves that domain.

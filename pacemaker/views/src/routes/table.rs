@@ -1,4 +1,4 @@
-//! The routing table for routers: complete, or as the changes since a generation.
+//! The routing table for routers: complete, or only what has changed.
 //!
 //! `pacemaker_core::routes::table` derives the routes of each application, and decides which instances are backends.
 
@@ -8,39 +8,64 @@ pub(crate) mod paths;
 use std::collections::{BTreeMap, BTreeSet};
 
 use common::application::InstanceTypeSpec;
-use common::id::{ApplicationId, Generation, InstanceId};
+use common::changes::{Basis, Continuity, Followed as _, fingerprint};
+use common::id::InstanceId;
 use common::instance::InstanceState;
 use common::routing_table::{Route, RoutingTable, Sleep};
 use common::rules::BackendProtocol;
 use pacemaker_core::State;
 use pacemaker_core::instances::leases;
-use pacemaker_core::lookups::previews::original_of;
 use pacemaker_core::records::applications::{Application, Version};
 use pacemaker_core::records::instances::Instance;
 use pacemaker_core::routes::hostnames::short_hostnames;
 use pacemaker_core::routes::hostnames::{current_hostnames, routed_types, type_hostnames, version_hostname};
 use pacemaker_core::routes::table::{self, api_hostnames};
 
+use crate::changes::Follower;
 use crate::routes::https;
 use crate::routes::primary_domains::primary_domain;
 
 /// The complete routing table.
 pub fn routes(state: &State) -> RoutingTable {
-    let routes = state.route_table().values().flatten();
-    let pages = state.applications().values().flat_map(|application| application.rules.pages.clone());
+    with_continuity(state, Continuity::default())
+}
 
-    RoutingTable {
+/// Like [`routes`], but without the applications whose routes a router already has.
+pub fn route_changes(state: &State, router: Follower) -> RoutingTable {
+    let pages = state.applications().values().flat_map(|application| application.rules.pages.keys());
+    let context = fingerprint(&(router.source, Vec::from_iter(pages)));
+    with_continuity(state, router.continuity(state, Basis { position: state.applied().0, context }))
+}
+
+fn with_continuity(state: &State, continuity: Continuity) -> RoutingTable {
+    let mut table = RoutingTable {
         cluster: state.cluster_id(),
         generation: state.routes_generation(),
-        has_rules: routes.clone().any(|(_, route)| route.has_rules()),
-        routes: routes.map(|(pattern, route)| (pattern.clone(), paths::with_links(state, route))).collect(),
-        pages: pages.collect(),
+        has_rules: state.route_table().values().flat_map(BTreeMap::values).any(Route::has_rules),
+        routes: BTreeMap::new(),
+        pages: BTreeMap::new(),
         api: api_hostname(state),
         former_apis: api_hostnames(state).skip(1).collect(),
-        https_by_default: https::default_hostnames(state),
+        https_by_default: BTreeSet::new(),
         trusted_clients: state.network().trusted_clients.clone(),
         earlier_assets: assets::sources(state),
+        continuity,
+    };
+    if table.is_whole() {
+        table.pages.extend(state.applications().values().flat_map(|application| application.rules.pages.clone()));
     }
+
+    for (id, routes) in state.route_table().iter().filter(|(_, routes)| !routes.is_empty()) {
+        let Some(application) = state.applications().get(id) else { continue };
+        // A link follows the routes of another application.
+        let has_links = routes.values().any(|route| route.any(&|route| route.rules.link.is_some()));
+        let changed = state.route_changes().get(id).map_or(application.changed, |own| application.changed.max(*own));
+        if has_links || !table.continuity.leaves_out(id.0, changed.0) {
+            table.routes.extend(routes.iter().map(|(name, route)| (name.clone(), paths::with_links(state, route))));
+            table.https_by_default.extend(https::default_hostnames(application, routes));
+        }
+    }
+    table
 }
 
 /// The hostname at which routers expose the API.
@@ -48,32 +73,10 @@ pub fn api_hostname(state: &State) -> Option<String> {
     api_hostnames(state).next()
 }
 
-/// The changes of the table since a generation, for a client that has the table of that generation. They contain
-/// the complete routes of each application with any change, but not applications that were removed since.
-///
-/// Only the scheduler's benchmark calls this. The index behind it stays, because released snapshots contain it.
-pub fn routes_since(
-    state: &State,
-    after: Generation,
-) -> impl Iterator<Item = (ApplicationId, &BTreeMap<String, Route>)> {
-    let next = Generation(after.0.saturating_add(1));
-    state
-        .changed_routes()
-        .range((next, ApplicationId(0))..)
-        .filter_map(|(_, application)| Some((*application, state.route_table().get(application)?)))
-}
-
 /// The heart to ask before an instance gets a request; none if it never sleeps.
 pub fn sleep_of(state: &State, instance: InstanceId) -> Option<Sleep> {
     let instance = state.instances().get(&instance)?;
     table::sleep(state, instance, leases::type_of(state, instance)?.1)
-}
-
-/// Like [`sleep_of`], but none for a preview that is awake, because its crons must not keep it awake.
-pub fn sleep_for_cron(state: &State, instance: InstanceId) -> Option<Sleep> {
-    let record = state.instances().get(&instance)?;
-    let is_preview = original_of(state, state.applications().get(&record.application)?).is_some();
-    if is_preview && !is_asleep(state, record) { None } else { sleep_of(state, instance) }
 }
 
 /// True for an instance that its heart has stopped until the next request. It still counts as running.

@@ -11,6 +11,7 @@ fn certificate(names: &[&str], year: i32) -> Certificate {
     let mut params = CertificateParams::default();
     params.not_after = date_time_ymd(year, 1, 1);
     Certificate {
+        number: 0,
         names: names.iter().map(|name| (*name).to_owned()).collect(),
         chain: params.self_signed(&key).unwrap().pem(),
         key: Secret::new(key.serialize_pem()),
@@ -20,10 +21,10 @@ fn certificate(names: &[&str], year: i32) -> Certificate {
 fn keyring(certificates: &[&Certificate]) -> Keyring {
     let source = Certificates {
         generation: Generation(1),
-        certificates: certificates.iter().copied().cloned().collect(),
+        certificates: certificates.iter().map(|certificate| (*certificate).clone().into()).collect(),
         ..Certificates::default()
     };
-    Keyring::read(&source, &aws_lc_rs::default_provider())
+    Keyring::read(&source, &aws_lc_rs::default_provider(), &Keyring::default())
 }
 
 fn check(keyring: &Keyring, name: &str, expected: Option<&Certificate>) {
@@ -63,6 +64,7 @@ fn a_certificate_that_cannot_be_used_is_left_out() {
     let good = certificate(&["good.test"], 2099);
     let other = certificate(&["other.test"], 2099);
     let build = |chain: &str, key: &str| Certificate {
+        number: 0,
         names: ["bad.test".to_owned()].into(),
         chain: chain.to_owned(),
         key: Secret::new(key.to_owned()),

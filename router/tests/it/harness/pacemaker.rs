@@ -128,7 +128,7 @@ impl Pacemaker {
     /// Publishes these certificates; the other fields of `Certificates` keep their values.
     pub(crate) fn publish_certs(&self, certificates: &[&Certificate]) -> Generation {
         self.change_certificates(|published| {
-            published.certificates = certificates.iter().copied().cloned().collect();
+            published.certificates = certificates.iter().map(|certificate| (*certificate).clone().into()).collect();
         })
     }
 

@@ -32,6 +32,7 @@ pub(crate) fn certificate_until(names: &[&str], year: i32) -> Certificate {
     let mut params = CertificateParams::new(names.clone()).unwrap();
     params.not_after = date_time_ymd(year, 12, 31);
     Certificate {
+        number: 0,
         names: names.into_iter().collect(),
         chain: params.self_signed(&key).unwrap().pem(),
         key: Secret::new(key.serialize_pem()),
@@ -48,6 +49,7 @@ pub(crate) fn certificate_from(authority: &str, name: &str, year: i32) -> Certif
     let mut params = CertificateParams::new(vec![name.to_owned()]).unwrap();
     params.not_after = date_time_ymd(year, 12, 31);
     Certificate {
+        number: 0,
         names: [name.to_owned()].into(),
         chain: params.signed_by(&key, &issuer).unwrap().pem(),
         key: Secret::new(key.serialize_pem()),

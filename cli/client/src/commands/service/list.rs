@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use common::api::applications::ServiceView;
 use common::api::recovery::ArchiveView;
-use common::api::services::{EarlierFiles, OrderView, SIZES};
+use common::api::services::{EarlierFiles, OrderView, SIZES, ServiceSize};
 use common::api::standby::{ACTIVITY, DatabaseActivity};
 use common::api::{ApplicationView, NoQuery};
 use common::id::{ApplicationName, ServiceName};
@@ -23,8 +23,7 @@ use crate::system::now;
 use crate::terminal::output::{ago, local, table, until};
 use crate::terminal::suggestion::{application_argument, with_workspace};
 
-/// The size of each service in bytes, if its server reports it.
-type Sizes = BTreeMap<ServiceName, u64>;
+type Sizes = BTreeMap<ServiceName, ServiceSize>;
 
 pub(super) async fn run(connection: &Connection, name: Option<&ApplicationName>) -> CommandResult {
     let name = name.map(ApplicationName::as_str);
@@ -59,11 +58,11 @@ pub(super) async fn run(connection: &Connection, name: Option<&ApplicationName>)
 async fn fetch_sizes(connection: &Connection, application: &ApplicationView) -> Sizes {
     // The sizes are only an addition, so a failure is ignored.
     let sizes = connection.client.get(&SIZES, application.id, &NoQuery {}).await.unwrap_or_default();
-    sizes.into_iter().filter_map(|size| Some((size.name, size.bytes?))).collect()
+    sizes.into_iter().map(|size| (size.name.clone(), size)).collect()
 }
 
 fn row(application: &ApplicationView, service: &ServiceView, sizes: &Sizes) -> Vec<String> {
-    let size = sizes.get(&service.name).map_or_else(String::new, |size| ByteSize(*size).to_string());
+    let size = sizes.get(&service.name).and_then(ServiceSize::describe).unwrap_or_default();
     let last_backup = service.backups.iter().find(|backup| backup.expires.is_none());
     let has_failed = service.ended.as_ref().is_some_and(|ended| ended.failure.is_some());
     let backup = match last_backup.map(|backup| ago(backup.at)) {
@@ -96,6 +95,8 @@ struct ServiceOutput {
     #[serde(flatten)]
     service: ServiceView,
     bytes: Option<u64>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    is_asleep: bool,
     archive: Option<ArchiveView>,
     activity: Option<DatabaseActivity>,
 }
@@ -127,22 +128,23 @@ async fn inspect(
     service: ServiceView,
     sizes: &Sizes,
 ) -> ServiceOutput {
-    let bytes = sizes.get(&service.name).copied();
+    let (bytes, is_asleep) = sizes.get(&service.name).map_or((None, false), |size| (size.bytes, size.is_asleep));
     let archive = recover::archive(connection, application, &service).await;
     let names = (application.id, service.name.clone());
     // Only PostgreSQL and MySQL report this, only to developers, and only while they run.
     let activity = connection.client.get(&ACTIVITY, names, &NoQuery {}).await.ok();
-    ServiceOutput { service, bytes, archive, activity }
+    ServiceOutput { service, bytes, is_asleep, archive, activity }
 }
 
 fn describe(application: &ApplicationView, output: &ServiceOutput) -> String {
-    let ServiceOutput { service, bytes: size, archive, activity } = output;
+    let ServiceOutput { service, bytes: size, is_asleep, archive, activity } = output;
     let mut lines = vec![format!("{} of {}: {}", service.name, application.name, service.plugin)];
     let reported_version = activity.as_ref().and_then(|live| live.version.as_ref());
     if let Some(version) = reported_version.or(service.version.as_ref()) {
         lines.push(format!("version  PostgreSQL {}", printable(version)));
     }
     lines.extend(server_lines(application, service));
+    lines.extend(is_asleep.then(|| "state    asleep until the next connection".to_owned()));
     lines.extend(size.map(|size| format!("size     {}", ByteSize(size))));
     if service.is_used && database_kind(service).is_some() {
         let command = format!("pm service show {} {} --credentials", application_argument(application), service.name);

@@ -20,7 +20,7 @@ use tokio::time::{Instant, timeout};
 
 use super::pace::Activity;
 use super::{NetnsThread, listen, socket};
-use crate::machine::directories::{Directories, WorkDirectory};
+use crate::machine::directories::Directories;
 use crate::machine::listening::{
     FAST_POLL_INTERVAL, FAST_POLL_PERIOD, SLOW_POLL_INTERVAL, listening_addresses, ports_with_full_queues,
 };
@@ -51,13 +51,14 @@ struct ProgramPorts {
 pub(super) fn start(network: &Network, netns: &NetnsThread) -> Activity {
     let listener = local::listen(&network.directory, local::FORWARDER_SOCKET);
     // The heart nudges only instances, and not builds or one-off commands.
-    let instances = Directories::new(network.heart.clone()).instances();
+    let directories = Directories::new(network.heart.clone());
+    let instances = directories.instances();
     let activity = Activity::new(listener.is_ok() && network.directory.parent() == Some(&instances));
     let ports = Arc::new(ProgramPorts {
         netns: netns.clone(),
         main: Mutex::default(),
         declared: network.tcp_ports.clone(),
-        overload_marker: WorkDirectory::at(network.directory.clone()).overload_marker(),
+        overload_marker: directories.overload_markers().join(network.directory.file_name().unwrap_or_default()),
         may_be_full: AtomicBool::new(true),
         activity: activity.clone(),
     });
@@ -123,6 +124,7 @@ impl ProgramPorts {
         let is_full = full_ports.is_ok_and(|ports| ports.contains(&port));
         // Errors are ignored: on a full disk, routers still notice the slow responses.
         if is_full {
+            self.overload_marker.parent().map(std::fs::create_dir_all);
             std::fs::write(&self.overload_marker, "").ok();
         } else {
             std::fs::remove_file(&self.overload_marker).ok();

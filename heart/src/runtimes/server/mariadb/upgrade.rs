@@ -19,10 +19,7 @@ const SOCKET: &str = "upgrade.socket";
 /// What a server logs when it accepts connections.
 const READY_MESSAGE: &str = "ready for connections";
 
-pub(super) fn run_if_needed(program: &Path, data: &Path) -> io::Result<()> {
-    let about = Command::new(program).args(["--no-defaults", "--version"]).output()?;
-    let about = String::from_utf8_lossy(&about.stdout);
-    let version = about.split_once(" Ver ").map_or("", |(_, version)| version);
+pub(super) fn run_if_needed(program: &Path, version: &str, data: &Path) -> io::Result<()> {
     let data_version = VERSION_FILES.iter().find_map(|name| fs::read_to_string(data.join(name)).ok());
     if !is_newer_series(version, &data_version.unwrap_or_default()) {
         return Ok(());

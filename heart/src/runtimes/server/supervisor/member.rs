@@ -4,20 +4,19 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use common::manifest::service::ADMINISTRATOR;
-use common::replication::{CopyStage, NO_TIME_LIMITS, ServerDuty, ServerRole, ServerStage, ServerStatus};
+use common::replication::{CopyStage, ServerDuty, ServerRole, ServerStage, ServerStatus};
 use common::time::Span;
 use host::{error_chain, remove_if_present, sync_directory, write_private};
 use parking_lot::Mutex;
 use rustix::fs::{FlockOperation, flock};
 use tokio::sync::watch;
-use tokio_postgres::{Client, NoTls};
+use tokio_postgres::Client;
 
 use super::choice::{PROVEN_FILE, SettingsChoice};
 use crate::machine::clock::BootTime;
 use crate::runtimes::server::listening::free_address;
 use crate::runtimes::server::pause::{self, PAUSE_POLL_INTERVAL};
-use crate::runtimes::server::postgres::{LIVE_DIRECTORY, major_of_data};
+use crate::runtimes::server::postgres::{self, LIVE_DIRECTORY, major_of_data};
 use crate::runtimes::server::{ServerSettings, log};
 
 /// The file with the role, next to the data.
@@ -229,19 +228,7 @@ impl Member {
     }
 
     pub(super) async fn connect_at(&self, address: SocketAddr) -> Result<Client, tokio_postgres::Error> {
-        let (client, connection) = tokio_postgres::Config::new()
-            .hostaddr(address.ip())
-            .port(address.port())
-            .user(ADMINISTRATOR)
-            .password(self.settings.password.reveal())
-            .dbname("postgres")
-            .options(NO_TIME_LIMITS)
-            .application_name("paasmaker")
-            .connect(NoTls)
-            .await?;
-        // The client's queries report the connection's errors.
-        host::spawn(connection);
-        Ok(client)
+        postgres::connect(address, &self.settings.password).await
     }
 }
 

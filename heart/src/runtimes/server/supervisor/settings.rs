@@ -8,7 +8,6 @@
 //! Thus the standby is first to raise the value, and last to lower it. The second rule also repairs any other order,
 //! which a reboot or a failover can cause. So a primary that serves alone need not wait for a standby that is down.
 
-use std::os::unix::fs::symlink;
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 use std::{env, fs, io};
@@ -19,7 +18,7 @@ use common::replication::{
     CAN_PAUSE_SETTING, FAILURE_SETTING, Partner, REVISION_SETTING, ServerDuty, ServerStatus, SupervisorRequest,
 };
 use common::size::ByteSize;
-use host::{blocking, remove_if_present, write_private};
+use host::{blocking, write_private};
 use node::supervisor::call;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::time::Instant;
@@ -28,7 +27,7 @@ use super::choice::PROVEN_FILE;
 use super::member::{Member, standby_signal};
 use crate::machine::directories::WorkDirectory;
 use crate::runtimes::server::postgres::{self, CONTROL_FILE, control_field};
-use crate::runtimes::server::{KINDS, log, machine_memory, pause};
+use crate::runtimes::server::{KINDS, log, machine_memory, pause, replace_link};
 
 /// The file with the settings in PostgreSQL's notation, next to the data.
 pub(super) const CONFIGURATION_FILE: &str = "settings.conf";
@@ -49,22 +48,13 @@ const RESPONSE_LIMIT: Duration = Duration::from_secs(2);
 /// Passes the assigned settings on to an instance, if it is a managed server. A PostgreSQL's supervisor applies them,
 /// and any server that has slept starts with them. The heart calls this.
 pub(crate) fn pass_on(assigned: &AssignedInstance, directory: &WorkDirectory) -> io::Result<()> {
-    let temporary = directory.temporary();
     let is_server = KINDS.iter().any(|kind| kind.runtime == assigned.runtime.plugin.as_str());
+    let temporary = directory.temporary();
     if !is_server || !temporary.exists() {
         return Ok(());
     }
 
-    let link = temporary.join(ASSIGNED_LINK);
-    let json = Path::new(assigned.env.get(SETTINGS_VARIABLE).map_or("{}", String::as_str));
-    if fs::read_link(&link).is_ok_and(|target| target == json) {
-        return Ok(());
-    }
-
-    let partial = link.with_extension("partial");
-    remove_if_present(&partial)?;
-    symlink(json, &partial)?;
-    fs::rename(partial, link)
+    replace_link(&temporary.join(ASSIGNED_LINK), assigned.env.get(SETTINGS_VARIABLE).map_or("{}", String::as_str))
 }
 
 /// Writes the settings for a start. A standby first reads what its log needs.

@@ -11,7 +11,7 @@ use common::api::applications::ServiceView;
 use common::api::backups::{BACK_UP_SET, RESTORE_SET, RestoreSetRequest, SetRequest};
 use common::api::services::{
     BACK_UP, BackupPlan, BackupView, DELETE_BACKUP, DETACH, EndedOrder, MOVE, MoveRequest, OrderView, PLAN,
-    PlanRequest, REMOVE, RESTORE, ROTATE, RestoreRequest, SIZES,
+    PlanRequest, REMOVE, RESTORE, ROTATE, RestoreRequest, SIZES, ServiceSize,
 };
 use common::api::settings::SettingView;
 use common::api::standby::DatabaseActivity;
@@ -77,8 +77,7 @@ async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Pag
     let mut nodes = nodes.inspect_err(|refusal| refusal.log_if_unexpected("nodes")).unwrap_or_default();
     nodes.retain(|entry| app.may(UserRole::Operator) && entry.node.description.roles.contains(&Role::Heart));
     // If a server does not answer, only its sizes are missing.
-    let sizes: BTreeMap<_, _> =
-        sizes.unwrap_or_default().into_iter().filter_map(|size| Some((size.name, size.bytes?))).collect();
+    let sizes: BTreeMap<_, _> = sizes.unwrap_or_default().into_iter().map(|size| (size.name.clone(), size)).collect();
     let activities = app.view.services.iter().map(|service| activity::load(&visitor, &app, service));
     let activities = join_all(activities).await;
 
@@ -147,7 +146,7 @@ fn age(at: Timestamp) -> String {
 /// The facts about a service that its view lacks.
 #[derive(Clone, Copy)]
 struct ServiceFigures<'a> {
-    size: Option<&'a u64>,
+    size: Option<&'a ServiceSize>,
     activity: Option<&'a DatabaseActivity>,
     /// The application's variables.
     settings: &'a [SettingView],
@@ -169,7 +168,7 @@ fn service_card(
                 div {
                     h2 {
                         (service.name) " "
-                        span .hint { (title(service)) @if let Some(size) = size { ", " (ByteSize(*size)) } }
+                        span .hint { (title(service)) @if let Some(size) = size.and_then(ServiceSize::describe) { ", " (size) } }
                     }
                     div .hint { @match &service.belongs_to {
                         Some(belongs_to) => { "Belongs to " (belongs_to) },

@@ -101,7 +101,7 @@ pub enum SkipReason {
     TooMany,
     /// The maximum of requests was running until the next slot was due.
     NoRoom,
-    /// The application is a preview, and was asleep.
+    /// The application was asleep, and is a preview or has a cron with `wake: false`.
     Asleep,
 }
 

@@ -42,6 +42,7 @@ pub(crate) fn cron(name: &str, runspec: &str) -> CronSpec {
     CronSpec {
         name: CronName::parse(name).unwrap(),
         runspec: Schedule::parse(runspec).unwrap(),
+        lets_sleep: false,
         uri: format!("/{name}"),
         command: None,
         username: None,

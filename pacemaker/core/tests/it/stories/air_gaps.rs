@@ -8,6 +8,7 @@ use common::job::JobState;
 use common::manifest::runtime::{IMAGE, LATEST};
 use common::manifest::service::POSTGRES;
 use common::node::Role;
+use common::shared::Shared;
 use pacemaker_core::command::{AbortJob, Command, RegisterNode, RejectionCode};
 use pacemaker_core::lookups::air_gaps::check_nodes;
 use pacemaker_views::instances::assignment::assignment;
@@ -47,7 +48,7 @@ fn deploy(world: &mut World, spec: &VersionSpec) {
 }
 
 fn instances_on(world: &World, number: u64) -> Vec<AssignedInstance> {
-    assignment(&world.state, NodeId(number), 1).unwrap().instances
+    assignment(&world.state, NodeId(number), 1).unwrap().instances.into_iter().map(Shared::into_inner).collect()
 }
 
 #[test]

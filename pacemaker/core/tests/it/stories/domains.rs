@@ -259,7 +259,7 @@ fn uploaded_certificate_is_served_for_its_names_regardless_of_when_others_expire
     let used = world.state.certificates().in_use();
     let used: Vec<(String, &str)> = used
         .iter()
-        .map(|(names, certificate)| {
+        .map(|(_, names, certificate)| {
             let names: Vec<&str> = names.iter().map(String::as_str).collect();
             (names.join(" "), certificate.chain.as_str())
         })
@@ -305,7 +305,7 @@ fn names_under_a_former_hostname_work_and_stay_reserved_until_it_is_forgotten() 
         instances
             .filter(|instance| instance.subject.application_id == hello)
             .max_by_key(|instance| instance.id)
-            .and_then(|instance| instance.hostname)
+            .and_then(|instance| instance.hostname.clone())
     };
     assert_eq!(newest_hostname(&world).unwrap(), MAIN, "the running version may accept no other");
     world.deploy_ok(&super::hello(2));

@@ -101,7 +101,7 @@ fn provide(world: &mut World, job: JobId, service: &ServiceSpec) {
 fn held_peers(world: &World) -> Vec<bool> {
     (1..=3)
         .flat_map(|number| assignment(&world.state, NodeId(number), 1).unwrap().instances)
-        .filter_map(|instance| instance.network)
+        .filter_map(|instance| instance.network.clone())
         .flat_map(|network| network.peers)
         .filter(|peer| peer.names.iter().any(|name| name == "db"))
         .map(|peer| peer.is_held)

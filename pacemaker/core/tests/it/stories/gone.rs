@@ -61,7 +61,7 @@ fn only_the_last_instances_are_remembered() {
 fn nodes_that_hold_logs_are_notified_of_a_deletion() {
     let mut world = World::new(73, 2);
     let target = world.deploy_ok(&hello(1));
-    let (_, instance) = world.state.instances().first_key_value().unwrap();
+    let (_, instance) = world.state.instances().iter().next().unwrap();
     let id = instance.id;
     let node = instance.node;
     let before = assignment::assignment(&world.state, node, 1).unwrap();

@@ -118,7 +118,7 @@ fn unresponsive_only_node_keeps_its_routes_and_instances() {
 fn crashed_instance_leaves_the_table_and_comes_back() {
     let mut world = World::new(33, 1);
     world.deploy_ok(&hello(2));
-    let instance = *world.state.instances().first_key_value().unwrap().0;
+    let instance = *world.state.instances().iter().next().unwrap().0;
     let now = world.now;
 
     let heart = world.hearts.values_mut().next().unwrap();

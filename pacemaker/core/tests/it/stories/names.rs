@@ -140,7 +140,7 @@ fn explanation_of_a_missing_instance_goes_node_by_node() {
     let explanation = world.explain(target.application);
 
     assert!(explanation.lines.iter().any(|line| line == "node 1 (node1) is silent"), "{explanation:#?}");
-    let (instance, _) = world.state.instances().first_key_value().unwrap();
+    let (instance, _) = world.state.instances().iter().next().unwrap();
     let explanation = explain_instance(&world.state, *instance, &world.reports).unwrap();
     assert!(explanation.summary.contains("is lost"), "{explanation:#?}");
 }

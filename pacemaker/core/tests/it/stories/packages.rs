@@ -79,6 +79,7 @@ fn packages_are_accessible_only_to_uploaders_and_readers_of_their_application() 
             role,
             scope,
             other_workspaces: BTreeSet::new(),
+            domains_only: false,
             expires: None,
             owner: None,
         });

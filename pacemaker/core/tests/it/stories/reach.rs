@@ -33,7 +33,7 @@ fn nodes(world: &World) -> Vec<NodeId> {
 
 /// For each instance that `pm status` shows as unreachable, its node and the routers that cannot reach it.
 fn unreachable(world: &World) -> Vec<(NodeId, Vec<NodeId>)> {
-    let views = application_views(&world.state, common::public_url::RouterPorts::plain(80));
+    let views = application_views(&world.state, common::public_url::RouterPorts::plain(80), |_| true);
     views
         .iter()
         .flat_map(|view| &view.versions)

@@ -7,6 +7,7 @@ use common::assignment::AssignedInstance;
 use common::id::NodeId;
 use common::job::JobState;
 use common::manifest::service::{FILESYSTEM, POSTGRES};
+use common::shared::Shared;
 use common::shared_directory::SharedStorage;
 use pacemaker_core::command::{ChangeOffer, Command, MoveFiles, RejectionCode};
 use pacemaker_core::records::services::Offer;
@@ -45,7 +46,7 @@ fn deployed_world() -> World {
     world
 }
 
-fn assigned_instances(world: &World, node: NodeId) -> Vec<AssignedInstance> {
+fn assigned_instances(world: &World, node: NodeId) -> Vec<Shared<AssignedInstance>> {
     assignment::assignment(&world.state, node, 1).unwrap().instances
 }
 

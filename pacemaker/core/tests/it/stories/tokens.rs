@@ -26,6 +26,7 @@ fn token(scope: Scope, other_workspaces: BTreeSet<WorkspaceId>) -> CreateToken {
         role: UserRole::Developer,
         scope,
         other_workspaces,
+        domains_only: false,
         expires: None,
         owner: None,
     }

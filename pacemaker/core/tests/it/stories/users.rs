@@ -36,6 +36,7 @@ fn token(name: &str, role: UserRole, scope: Scope) -> Command {
         role,
         scope,
         other_workspaces: BTreeSet::new(),
+        domains_only: false,
         expires: None,
         owner: None,
     })

@@ -220,7 +220,7 @@ impl World {
 
         let assignment = assignment::assignment(&self.state, heart.node, 1).unwrap();
         let wanted: BTreeMap<InstanceId, &AssignedInstance> =
-            assignment.instances.iter().map(|assigned| (assigned.id, assigned)).collect();
+            assignment.instances.iter().map(|assigned| (assigned.id, &**assigned)).collect();
         for (id, process) in &mut heart.processes {
             match wanted.get(id) {
                 Some(assigned) => process.assigned = (*assigned).clone(),

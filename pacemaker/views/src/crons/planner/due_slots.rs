@@ -2,7 +2,7 @@
 
 use common::application::{CronKey, MissedPolicy, Overlap};
 use common::protocol::Feature;
-use common::time::Timestamp;
+use common::time::{Span, Timestamp};
 use pacemaker_core::State;
 use pacemaker_core::crons::runs::{self, Replaceable};
 use pacemaker_core::crons::specs::cron_specs;
@@ -14,7 +14,8 @@ use pacemaker_core::records::crons::{CronPolicy, CronRecord};
 
 use crate::crons::planner::{Alarm, CronPlanBuilder};
 use crate::crons::slots::{self, Due, MissedSlots, next_unfired};
-use crate::routes::table::is_awake;
+use crate::data::backups::nightly::{DAY, last_daily_moment};
+use crate::routes::table::{is_asleep, is_awake};
 
 /// A cron with slots that are due.
 struct DueCron<'a> {
@@ -22,6 +23,8 @@ struct DueCron<'a> {
     cron: CronKey,
     record: &'a CronRecord,
     policy: CronPolicy,
+    /// True for a cron with `wake: false`.
+    lets_sleep: bool,
     slots: Due,
 }
 
@@ -84,6 +87,7 @@ impl<'a> CronPlanBuilder<'a> {
                 cron,
                 record,
                 policy,
+                lets_sleep: spec.lets_sleep,
                 slots: slots::due(record, first, self.wall, next),
             });
         }
@@ -147,7 +151,7 @@ impl<'a> CronPlanBuilder<'a> {
             return;
         };
 
-        if is_sleeping_preview(self.state, due.application) {
+        if is_sleeping_preview(self.state, due.application) || lets_type_sleep(self.state, due) {
             self.decisions.push(skip(SkipReason::Asleep));
         } else if self.may_fire(due) {
             self.begin(CronDecision::Fire { application, cron: cron.clone(), version, after, scheduled: newest });
@@ -173,4 +177,17 @@ impl<'a> CronPlanBuilder<'a> {
 /// True for a preview that sleeps. Its crons must not wake it.
 fn is_sleeping_preview(state: &State, application: &Application) -> bool {
     state.supports(Feature::SafePreviews) && original_of(state, application).is_some() && !is_awake(state, application)
+}
+
+/// True for a cron with `wake: false` whose type sleeps. It still runs once a day, because such a cron may install
+/// security updates. Each application has its own time for that, so that they do not all wake at once.
+fn lets_type_sleep(state: &State, due: &DueCron<'_>) -> bool {
+    let Some(version) = due.application.current_version().filter(|_| due.lets_sleep) else {
+        return false;
+    };
+    let of_type = Vec::from_iter(state.instances_of(version).filter(|own| own.instance_type == due.cron.instance_type));
+    let is_type_asleep = !of_type.is_empty() && of_type.iter().all(|instance| is_asleep(state, instance));
+
+    let daily_run = last_daily_moment(&due.application.id.to_string(), Span(0)..DAY, due.slots.newest, 0);
+    is_type_asleep && due.record.considered >= daily_run
 }

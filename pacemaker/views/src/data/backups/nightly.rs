@@ -3,6 +3,7 @@
 //! They are not recorded as a schedule: the leader finds what is due from the time of the last backup.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 
 use common::api::services::BackupPlan;
 use common::digest::Digest;
@@ -20,10 +21,9 @@ use crate::data::backups::plans::last_regular;
 /// The age at which a service gets its first backup: its migrations and imports are usually over.
 pub(crate) const FIRST_BACKUP_AFTER: Span = Span::seconds(10 * 60);
 const HOUR: Span = Span::seconds(3_600);
-const DAY: Span = Span::seconds(24 * 3_600);
+pub(crate) const DAY: Span = Span::seconds(24 * 3_600);
 /// Backups are spread over four hours from 01:00, so that they do not all load the machines at once.
-const NIGHT_START: Span = HOUR;
-const NIGHT_LENGTH: Span = Span::seconds(4 * 3_600);
+const NIGHT: Range<Span> = HOUR..Span::seconds(5 * 3_600);
 
 /// The end of the message about a backup that does not fit. Such a backup is not repeated before the next night.
 pub const NO_SPACE: &str = "store backups in a bucket (`pm cluster bucket`)";
@@ -167,11 +167,17 @@ pub(crate) fn is_backup_near(id: ApplicationId, service: &ServiceName, now: Time
 
 /// The last time at which a service's nightly backup was due. It is the same time every night.
 fn last_slot(id: ApplicationId, service: &ServiceName, now: Timestamp, utc_offset: i32) -> Timestamp {
-    // A hash of the service picks its time of night. The last 12 characters of a digest are always hexadecimal.
-    let digest = Digest::of(format!("{id} {service}").as_bytes()).to_string();
+    last_daily_moment(&format!("{id} {service}"), NIGHT, now, utc_offset)
+}
+
+/// The last occurrence of a time of day, which a hash of `name` picks from `hours`.
+pub(crate) fn last_daily_moment(name: &str, hours: Range<Span>, now: Timestamp, utc_offset: i32) -> Timestamp {
+    // The last 12 characters of a digest are always hexadecimal.
+    let digest = Digest::of(name.as_bytes()).to_string();
     let digits = digest.get(digest.len().saturating_sub(12)..).unwrap_or_default();
     let hash = u64::from_str_radix(digits, 16).unwrap_or_default();
-    let time_of_day = NIGHT_START.0.saturating_add(hash.checked_rem(NIGHT_LENGTH.0).unwrap_or_default());
+    let time_of_day =
+        hours.start.0.saturating_add(hash.checked_rem(hours.end.0.saturating_sub(hours.start.0)).unwrap_or_default());
 
     let local = now.0.saturating_add_signed(i64::from(utc_offset).saturating_mul(1_000));
     let since_slot = local.saturating_add(DAY.0).saturating_sub(time_of_day).checked_rem(DAY.0).unwrap_or_default();

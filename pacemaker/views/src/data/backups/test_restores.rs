@@ -79,12 +79,19 @@ fn untested_archive(backups: &Backups, now: Timestamp) -> Option<Backup> {
 /// The test that the newest backup needs now, if any.
 fn next_test(backups: &Backups, has_schema: bool, now: Timestamp) -> Option<NextTest<'_>> {
     let newest = backups.ordinary_backups().next_back()?;
-    let is_untested = backups.tested.as_ref().is_none_or(|test| test.backup != newest.number);
+    // The backups of a database that has slept since have the same object, and so share their test.
+    let covers_newest = |test: &TestRestore| {
+        let is_same = |tested: &Backup| (&tested.content, &tested.place) == (&newest.content, &newest.place);
+        let can_repeat = newest.reading.is_some() && newest.packs.is_none();
+        test.backup == newest.number
+            || (can_repeat && backups.kept.iter().any(|tested| tested.number == test.backup && is_same(tested)))
+    };
+    let is_untested = !backups.tested.as_ref().is_some_and(covers_newest);
     let full_test = NextTest { backup: newest, depth: TestDepth::Full, can_wait: false };
 
     if let Some(failed) = backups.failed_test() {
         // Only a full test may clear the alarm.
-        let is_due = is_untested || now.since(failed.at) >= RETRY_INTERVAL;
+        let is_due = failed.backup != newest.number || now.since(failed.at) >= RETRY_INTERVAL;
         return is_due.then_some(full_test);
     }
     if newest.restored_size.unwrap_or(newest.content.size) <= SMALL_BYTES {
@@ -95,7 +102,7 @@ fn next_test(backups: &Backups, has_schema: bool, now: Timestamp) -> Option<Next
     }
 
     let due_at = match &backups.proven {
-        Some(proven) if proven.backup == newest.number => return None,
+        Some(proven) if covers_newest(proven) => return None,
         Some(proven) => proven.at.after(FULL_INTERVAL),
         None => backups.ordinary_backups().next()?.at,
     };

@@ -56,7 +56,7 @@ impl Fixture {
         servers.retain(|instance| instance.is_server);
         assert_eq!(servers.len(), 1);
         assert_eq!(servers[0].goal, InstanceGoal::Running);
-        servers.remove(0)
+        servers.remove(0).into_inner()
     }
 }
 
