@@ -26,7 +26,7 @@ pub enum SleepPermission {
 }
 
 /// The end of a PostgreSQL's archive.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ArchivedLog {
     /// The system identifier and the timeline.
     pub lineage: String,
@@ -35,7 +35,7 @@ pub struct ArchivedLog {
 }
 
 /// The status of a server that can sleep.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum ServerSleep {
     /// It is running.
@@ -44,6 +44,8 @@ pub enum ServerSleep {
     Asleep {
         /// The last change of its data, by the node's clock; none if its files do not show that.
         changed: Option<Timestamp>,
+        /// The end of the archive that had all of its transactions; none if that was not checked.
+        archived: Option<ArchivedLog>,
     },
 }
 

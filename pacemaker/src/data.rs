@@ -47,7 +47,7 @@ use pacemaker_core::data::backups::pending_orders;
 use pacemaker_core::data::jobs::{self, DueOrder, job_of_order};
 use pacemaker_core::records::backups::orders::OrderKind;
 use pacemaker_core::records::backups::packs::PackedFiles;
-use pacemaker_core::records::backups::{BackupLocation, BackupReadInfo};
+use pacemaker_core::records::backups::{Backup, BackupLocation, BackupReadInfo};
 use pacemaker_raft::Proposer;
 use pacemaker_views::data::backups::releases::is_awaited_by_change;
 use tokio::sync::oneshot;
@@ -106,6 +106,8 @@ struct StoredObject {
     restored_size: Option<u64>,
     reading: Option<BackupReadInfo>,
     packs: Option<PackedFiles>,
+    /// The backup whose object this is. The object is not deleted while this exists.
+    repeats: Option<Arc<[Backup]>>,
 }
 
 /// An attempt to carry out an order.
@@ -228,6 +230,7 @@ impl BackupRunner {
         let restored_size = stored.and_then(|stored| stored.restored_size);
         let reading = stored.and_then(|stored| stored.reading.clone());
         let packs = stored.and_then(|stored| stored.packs.clone());
+        let _in_use = stored.and_then(|stored| stored.repeats.clone());
 
         let outcome = outcome.map(|stored| stored.map(|stored| (stored.content, stored.location)));
         let command = RecordBackup::of(due, outcome.map_err(|error| error.to_string()));

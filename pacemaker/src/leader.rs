@@ -199,6 +199,14 @@ impl Leader {
         receiver.await.ok()?
     }
 
+    /// Like [`fresh_report`](Self::fresh_report), but a follower asks the leader for its newest report.
+    pub(crate) async fn last_report(&self, node: NodeId) -> Option<HeartReport> {
+        if self.proposer.status().is_leader {
+            return self.fresh_report(node).await;
+        }
+        Some(self.node_reports().await.ok()?.hearts.remove(&node)?.report)
+    }
+
     /// Sends a request to the leader, and tries again until a leader answers or `timeout` has passed.
     /// Repeating a request does no harm.
     async fn call_leader(&self, request: &Request, timeout: Duration) -> Result<PeerResponse, ReportError> {

@@ -175,6 +175,11 @@ trait Provider: Sync {
         Ok(())
     }
 
+    /// True if the application is known to be able to log in. Asking writes nothing.
+    async fn accepts_application(&self, _: ServiceRequest) -> bool {
+        false
+    }
+
     /// Creates or repairs the read-only account. If it had another password, its sessions end.
     async fn admit_reader(&self, _: ServiceRequest, _: ReadOnlyAccount) -> io::Result<()> {
         Err(io::Error::new(io::ErrorKind::Unsupported, "only PostgreSQL and MySQL have a read-only account"))

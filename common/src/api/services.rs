@@ -184,7 +184,7 @@ pub struct ServiceSize {
 }
 
 impl ServiceSize {
-    /// The size for people, or the reason why a running server has none.
+    /// The size for people, or `asleep`.
     pub fn describe(&self) -> Option<String> {
         if self.is_asleep { Some("asleep".to_owned()) } else { Some(ByteSize(self.bytes?).to_string()) }
     }

@@ -2,7 +2,8 @@
 
 use anyhow::{Context as _, Result};
 use integration::{DevProcess, PmOutput, TestApp, eventually};
-use serde_json::Value;
+use pacemaker_client::Client;
+use serde_json::{Value, json};
 
 use crate::support::{deploy, http_client, pm_line};
 
@@ -14,7 +15,7 @@ async fn token_for_domains(dev: &DevProcess) -> Result<String> {
 #[tokio::test]
 async fn token_for_domains_can_do_nothing_else() -> Result<()> {
     let dev = DevProcess::start().await?;
-    deploy(&dev, &TestApp::site("shop", "open")?).await?;
+    deploy(&dev, TestApp::site("shop", "open")?.set("/instances/0/hostnames", json!(["main.localhost"]))?).await?;
     deploy(&dev, &TestApp::site("blog", "open")?).await?;
     pm_line(&dev, "env set shop KEY <<< swordfish").await?;
     let token = token_for_domains(&dev).await?;
@@ -37,10 +38,13 @@ async fn token_for_domains_can_do_nothing_else() -> Result<()> {
         "domain add blog other.localhost",
         "domain add shop customer.localhost --primary",
         "domain remove shop own.localhost",
+        "domain add shop main.localhost --redirect-to customer.localhost",
     ] {
         let output = pm(line).await?.failure().context(line)?;
         assert!(!(output.stdout + &output.stderr).contains("swordfish"));
     }
+    let listed = Client::new(&[dev.api()?.to_owned()], &token)?.applications(None, Some("shop")).await?;
+    assert_eq!(listed[0].versions, []);
     pm("domain remove shop customer.localhost").await?.success()?;
     dev.mark_passed();
     Ok(())

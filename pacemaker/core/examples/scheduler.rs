@@ -32,7 +32,7 @@ use pacemaker_core::command::{
 use pacemaker_core::lookups::jobs;
 use pacemaker_core::node_reports::{NodeReport, NodeReports};
 use pacemaker_core::records::cluster::ClusterSettings;
-use pacemaker_views::changes::Follower;
+use pacemaker_views::changes::Watcher;
 use pacemaker_views::instances::assignment;
 use pacemaker_views::plan::Planner;
 use pacemaker_views::routes::table::route_changes;
@@ -278,7 +278,7 @@ impl Bench {
                 self.report_heart(node, reports);
 
                 let router =
-                    Follower { known: route_changes(&self.state, Follower::default()).continuity.basis, source: 0 };
+                    Watcher { known: route_changes(&self.state, Watcher::default()).continuity.basis, source: 0 };
                 let started = Instant::now();
                 let mut applying = Duration::ZERO;
                 loop {

@@ -16,7 +16,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use common::server_sleep::ServerSleep;
 use common::time::Timestamp;
 use futures_util::{StreamExt as _, TryStreamExt as _};
 use pacemaker_core::State;
@@ -26,6 +25,7 @@ use pacemaker_core::data::moves;
 use pacemaker_core::lookups::copies;
 use pacemaker_core::records::backups::archives::Chain;
 use pacemaker_views::data::archives::plans::{archived_services, needs_base};
+use pacemaker_views::managed_servers::sleep::SleepingDatabase;
 use pacemaker_views::protection;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
@@ -92,15 +92,18 @@ fn is_lasting(failing_for: Duration) -> bool {
     failing_for >= ROUND_INTERVAL.get().saturating_mul(FAILURES_REPORTED - 1)
 }
 
-/// True if a round has nothing to do on a server that sleeps. It has fallen asleep with all its log in the archive.
-fn can_let_sleep(state: &State, (application, service): &ServiceKey, goal: ArchiveGoal) -> bool {
+/// True if a round has nothing to do on a server that sleeps.
+fn can_let_sleep(
+    state: &State,
+    (application, service): &ServiceKey,
+    goal: ArchiveGoal,
+    server: SleepingDatabase,
+) -> bool {
     let archive = copies::backups_of(state, *application, service).map(|backups| &backups.archive);
     let archived_until =
         archive.and_then(|archive| archive.chains.last().filter(|_| archive.head.is_some())).map(Chain::until);
     match goal {
-        ArchiveGoal::Archive => {
-            archived_until.is_some() && protection::newest_point(state, *application) <= archived_until
-        }
+        ArchiveGoal::Archive => server.is_archived && protection::newest_point(state, *application) <= archived_until,
         ArchiveGoal::Release => archived_until.is_none(),
         ArchiveGoal::Discard | ArchiveGoal::Wait => false,
     }
@@ -166,11 +169,13 @@ impl Archiver {
         let now = replica.now();
 
         let goal = replica.read(|state| archive_goal(state, application, service, now));
-        let is_spared = replica.read(|state| goal.is_some_and(|goal| can_let_sleep(state, &key, goal)))
-            && self.runner.server_sleep(application, service).await != ServerSleep::Awake;
+        let can_skip_round = match (goal, self.runner.sleeping(application, service).await) {
+            (Some(goal), Some(server)) => replica.read(|state| can_let_sleep(state, &key, goal, server)),
+            _ => false,
+        };
 
         let outcome = match goal {
-            Some(_) if is_spared => Ok(()),
+            Some(_) if can_skip_round => Ok(()),
             None => return AttemptOutcome::Done,
             Some(ArchiveGoal::Wait) => return AttemptOutcome::RetryAfter(WAIT_INTERVAL),
             Some(ArchiveGoal::Discard) => self.runner.record_event(&key, ArchiveEvent::Discarded).await,

@@ -5,7 +5,6 @@ use std::io;
 use std::time::Duration;
 
 use common::id::{ApplicationId, ServiceName};
-use common::server_sleep::ServerSleep;
 use common::time::Span;
 use node::tls::wall_clock;
 use pacemaker_core::State;
@@ -66,7 +65,7 @@ impl Duty for DatabaseChecks {
     async fn attempt(&self, check: &mut DatabaseCheck) -> AttemptOutcome {
         let DatabaseCheck { application, service, delay } = check;
         host::delay(*delay).await;
-        if *delay != SHORT_INTERVAL && self.0.server_sleep(*application, service).await != ServerSleep::Awake {
+        if *delay != SHORT_INTERVAL && self.0.sleeping(*application, service).await.is_some() {
             return AttemptOutcome::Done;
         }
         if let Err(error) = self.check(*application, service).await {

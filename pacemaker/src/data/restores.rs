@@ -419,6 +419,7 @@ impl BackupRunner {
 fn replaced_object(size: u64, order: u64, is_part: bool) -> StoredObject {
     let digest = Digest::of(b"");
     StoredObject {
+        repeats: None,
         content: PackageReference { digest, size },
         location: BackupLocation::Beside { order, is_part },
         restored_size: None,

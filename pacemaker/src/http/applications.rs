@@ -74,12 +74,44 @@ async fn list(api: Arc<Api>, call: Call<(), ApplicationFilter>) -> ApiResult<Vec
         views
     });
 
+    if super::domains::is_for_domains(&call.caller) {
+        return Ok(views.into_iter().map(without_details).collect());
+    }
+
     add_deadlines(&api, &mut views);
     // Lists of all applications do not need the reports.
     if filter.name.is_some() {
         add_reports(&api, &mut views).await;
     }
     Ok(views)
+}
+
+/// The part of a view that a token for domains may see. The rest can contain the application's output.
+fn without_details(view: ApplicationView) -> ApplicationView {
+    ApplicationView {
+        previous: None,
+        weight: None,
+        routing: Vec::new(),
+        versions: Vec::new(),
+        job: None,
+        failing_crons: Vec::new(),
+        failing_backups: Vec::new(),
+        services: Vec::new(),
+        gone: Vec::new(),
+        origins: Vec::new(),
+        keep: Vec::new(),
+        expires: None,
+        stopped: None,
+        condition: None,
+        held_commit: None,
+        warm: None,
+        finishing: Vec::new(),
+        killed: Vec::new(),
+        set_aside: Vec::new(),
+        commands: Vec::new(),
+        cron_commands: Vec::new(),
+        ..view
+    }
 }
 
 async fn view(api: Arc<Api>, call: Call<ApplicationId>) -> ApiResult<ApplicationView> {

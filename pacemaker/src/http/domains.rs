@@ -7,6 +7,7 @@ use common::api::domains::{ADD, AddDomain as AddDomainRequest, CHECK, DomainChec
 use common::id::{ApplicationId, HostPattern};
 use pacemaker_core::command::{AddDomain, Command, RemoveDomain};
 use pacemaker_core::records::certificates::Authority;
+use pacemaker_core::routes::hostnames::in_manifest;
 use pacemaker_views::certificates::due::router_addresses;
 use pacemaker_views::certificates::view::domains_view;
 use pacemaker_views::routes::addresses;
@@ -61,22 +62,26 @@ async fn remove(api: Arc<Api>, call: Call<(ApplicationId, HostPattern)>) -> ApiR
     api.submit(call.key.attach_to(command)).await
 }
 
-fn is_for_domains(caller: &Caller) -> bool {
+pub(super) fn is_for_domains(caller: &Caller) -> bool {
     caller.user().is_some_and(|user| user.holder.domains_only)
 }
 
-/// True for a domain that is the URL of the application's next release, or of one that it has.
+/// True for a domain that may be the URL of one of the application's releases, or of its next release.
 fn is_primary(api: &Api, application: ApplicationId, name: &HostPattern) -> bool {
     api.read(|state| {
         let Some(application) = state.applications().get(&application) else { return false };
         let mut in_use = application.current_version().into_iter().flat_map(|version| version.primary_domains.values());
-        application.rules.primary_domains.contains(name) || in_use.any(|used| used == name)
+        application.rules.primary_domains.contains(name)
+            || in_use.any(|used| used == name)
+            || application.versions.values().any(|version| in_manifest(version, name))
     })
 }
 
 /// The links in an application's mails lead to its URL, so a token for domains must not choose that.
 fn url_is_protected() -> Failure {
-    Failure::token_forbids("A token for domains cannot choose, change or remove a primary domain.".to_owned())
+    Failure::token_forbids(
+        "A token for domains cannot choose or change a primary domain, or one of the manifest.".to_owned(),
+    )
 }
 
 async fn check(api: Arc<Api>, call: Call<(ApplicationId, HostPattern)>) -> ApiResult<DomainChecked> {

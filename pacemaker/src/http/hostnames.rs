@@ -27,7 +27,7 @@ use crate::http::authentication::Caller;
 use crate::http::endpoint::{Call, Route, raw_route, typed_route};
 use crate::http::error::{ApiResult, Failure};
 use crate::http::extract::Query;
-use crate::http::watch::{follower, watch};
+use crate::http::watch::{watch, watcher};
 
 /// The port on which authorities check hostnames.
 const HTTP_PORT: u16 = 80;
@@ -50,7 +50,7 @@ async fn list_for_routers(
     watch(&api, &query, |api, after| {
         let certificates = api.read(|state| {
             let has_changed = generation_for_routers(state) > after;
-            has_changed.then(|| for_routers(state, &api.context.sealer, follower(api, &query)))
+            has_changed.then(|| for_routers(state, &api.context.sealer, watcher(api, &query)))
         });
         let is_user = caller.user().is_some();
         Ok(if is_user { certificates.map(without_keys) } else { certificates })

@@ -30,7 +30,7 @@ use crate::http::endpoint::{Call, Route, raw_route, typed_route};
 use crate::http::error::{ApiResult, Failure};
 use crate::http::extract::{Path, Query};
 use crate::http::protocol::{check_registering, protocol_of};
-use crate::http::watch::{follower, watch};
+use crate::http::watch::{watch, watcher};
 use crate::http::workspaces::unexpected_outcome;
 use crate::http::{Api, unmasked_secrets, visitor};
 
@@ -101,8 +101,8 @@ async fn assignment(
                 return Ok(None);
             }
 
-            let mut assignment = assignment::assignment_changes(state, node, term, follower(api, &query))
-                .ok_or_else(|| missing(node))?;
+            let mut assignment =
+                assignment::assignment_changes(state, node, term, watcher(api, &query)).ok_or_else(|| missing(node))?;
             let addresses = addresses::addresses(state, api.routers);
             for instance in assignment.all_instances_mut() {
                 addresses.complete_urls(&mut instance.subject);

@@ -17,7 +17,7 @@ use crate::http::authentication::Caller;
 use crate::http::endpoint::{Route, raw_route};
 use crate::http::error::ApiResult;
 use crate::http::extract::Query;
-use crate::http::watch::{follower, watch};
+use crate::http::watch::{watch, watcher};
 
 pub(crate) fn endpoints() -> Vec<Route> {
     vec![raw_route(&TABLE, get(table))]
@@ -31,7 +31,7 @@ async fn table(State(api): State<Arc<Api>>, caller: Caller, Query(query): Query<
         let mut table = api.read(|state| {
             let has_changed = state.routes_generation() > after;
             let is_wanted_anyway = is_one_shot && state.is_initialized();
-            (has_changed || is_wanted_anyway).then(|| table::route_changes(state, follower(api, &query)))
+            (has_changed || is_wanted_anyway).then(|| table::route_changes(state, watcher(api, &query)))
         });
         if caller.user().is_some()
             && let Some(table) = &mut table

@@ -6,7 +6,7 @@ use axum::response::{IntoResponse as _, Response};
 use common::api::{WATCH_SECONDS, WatchQuery};
 use common::id::Generation;
 use http::StatusCode;
-use pacemaker_views::changes::Follower;
+use pacemaker_views::changes::Watcher;
 use serde::Serialize;
 use tokio::time::Instant;
 
@@ -14,8 +14,8 @@ use crate::http::Api;
 use crate::http::error::ApiResult;
 
 /// The node behind a query, for a document that may leave out what has not changed.
-pub(super) fn follower(api: &Api, query: &WatchQuery) -> Follower {
-    Follower { known: query.basis, source: api.incarnation }
+pub(super) fn watcher(api: &Api, query: &WatchQuery) -> Watcher {
+    Watcher { known: query.basis, source: api.incarnation }
 }
 
 /// Answers 200 with what `poll` finds if it is newer than what the client has, or 204 after a while.

@@ -120,8 +120,12 @@ async fn recent_findings(api: &Api, id: ApplicationId, service: &ServiceName, fi
     second.map(|second| second.since(first).findings_in_statistics()).unwrap_or_default()
 }
 
-/// None if the service is not a database, or is down or silent, which the problems say already.
+/// None if the service is not a database, or is asleep, or is down or silent, which the problems say already.
 async fn read_activity(api: &Api, id: ApplicationId, service: &ServiceName) -> Option<DatabaseActivity> {
+    if services::sleep::is_asleep(&api.leader, &api.context.replica, id, service).await {
+        return None;
+    }
+
     let activity = services::activity(id, service, &api.context);
     tokio::time::timeout(DATABASE_TIMEOUT, activity).await.ok()?.ok()
 }

@@ -62,6 +62,10 @@ impl Provider for Postgres {
         admit(&connect(&request).await?, &account).await.map_err(|error| io_error(&error))
     }
 
+    async fn accepts_application(&self, request: ServiceRequest) -> bool {
+        connect_as_application(&request).await.is_ok()
+    }
+
     async fn admit_reader(&self, request: ServiceRequest, account: ReadOnlyAccount) -> io::Result<()> {
         read_only::admit(&request, &account).await
     }

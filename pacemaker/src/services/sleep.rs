@@ -4,16 +4,13 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use common::assignment::HeartReport;
-use common::id::{ApplicationId, InstanceId, ServiceName};
+use common::id::{ApplicationId, ServiceName};
 use common::protocol::Feature;
-use common::server_sleep::ServerSleep;
-use common::time::Timestamp;
 use pacemaker_core::State;
 use pacemaker_core::command::{Command, RestartServer};
 use pacemaker_core::records::services::ServiceReference;
 use pacemaker_raft::{Proposer, Replica};
-use pacemaker_views::managed_servers::sleep::{due_restarts, sleeper_of};
+use pacemaker_views::managed_servers::sleep::{SleepingDatabase, due_restarts, reported_sleep, sleeper_of};
 
 use crate::duties::runner::{AttemptOutcome, Duty, propose_as_platform};
 use crate::leader::Leader;
@@ -24,42 +21,32 @@ const REPORT_POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// The time between two searches for servers that must restart.
 const SEARCH_INTERVAL: Duration = Duration::from_secs(10);
 
-/// The status of a service's server. It counts as awake unless its node has just reported that it sleeps.
-pub(crate) async fn server_sleep(
+/// The server of a service, if its node has just reported that it sleeps.
+pub(crate) async fn sleeping_database(
     leader: &Leader,
     replica: &Replica,
     application: ApplicationId,
     service: &ServiceName,
-) -> ServerSleep {
-    let Some((instance, node)) = replica.read(|state| sleeper_of(state, application, service)) else {
-        return ServerSleep::Awake;
-    };
-
+) -> Option<SleepingDatabase> {
+    let (_, node) = replica.read(|state| sleeper_of(state, application, service))?;
     let report = async {
         loop {
-            if let Some(report) = leader.fresh_report(node).await {
+            if let Some(report) = leader.last_report(node).await {
                 return report;
             }
             host::delay(REPORT_POLL_INTERVAL).await;
         }
     };
-    let report = tokio::time::timeout(REPORT_TIMEOUT, report).await.ok();
-    report.and_then(|report| status_in(&report, instance, replica.now())).unwrap_or(ServerSleep::Awake)
+    let report = tokio::time::timeout(REPORT_TIMEOUT, report).await.ok()?;
+
+    let served = ServiceReference { application, service: service.clone() };
+    let now = replica.now();
+    replica.read(|state| reported_sleep(state, &served, &report, now))
 }
 
 /// True if a connection to a service would wake its server.
 pub(crate) async fn is_asleep(leader: &Leader, replica: &Replica, id: ApplicationId, service: &ServiceName) -> bool {
-    server_sleep(leader, replica, id, service).await != ServerSleep::Awake
-}
-
-/// The reported status, with its time by the leader's clock. If the node's clock is behind, a change would otherwise
-/// seem older than the backup that lacks it.
-fn status_in(report: &HeartReport, instance: InstanceId, now: Timestamp) -> Option<ServerSleep> {
-    let lag = now.since(report.clock?);
-    Some(match *report.server_sleep.get(&instance)? {
-        ServerSleep::Awake => ServerSleep::Awake,
-        ServerSleep::Asleep { changed } => ServerSleep::Asleep { changed: changed.map(|at| at.after(lag)) },
-    })
+    sleeping_database(leader, replica, id, service).await.is_some()
 }
 
 /// The duty to restart a server once, while its application is asleep, so that it can sleep too.
@@ -100,20 +87,5 @@ impl Duty for SleepRestarts {
             }
         }
         AttemptOutcome::RetryAfter(SEARCH_INTERVAL)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn change_on_a_node_whose_clock_is_behind_does_not_seem_older() {
-        let asleep = |changed| ServerSleep::Asleep { changed: Some(Timestamp(changed)) };
-        let server_sleep = [(InstanceId(1), asleep(4_000))].into();
-        let report = HeartReport { server_sleep, clock: Some(Timestamp(5_000)), ..HeartReport::default() };
-
-        assert_eq!(status_in(&report, InstanceId(1), Timestamp(90_000)), Some(asleep(89_000)));
-        assert_eq!(status_in(&report, InstanceId(1), Timestamp(1_000)), Some(asleep(4_000)));
     }
 }

@@ -145,6 +145,13 @@ impl Transfer {
         with_timeout(self.provider.admit(self.request.clone())).await
     }
 
+    /// Like [`admit`](Self::admit), but without a transaction if the login works. A transaction would count as a change,
+    /// for which the next backup wakes a sleeping server.
+    pub(crate) async fn admit_if_locked_out(&self) -> io::Result<()> {
+        let is_accepted = with_timeout(async { Ok(self.provider.accepts_application(self.request.clone()).await) });
+        if is_accepted.await? { Ok(()) } else { self.admit().await }
+    }
+
     /// False if the server works, but lacks the database.
     pub(crate) async fn has_database(&self) -> io::Result<bool> {
         with_timeout(self.provider.has_database(self.request.clone())).await

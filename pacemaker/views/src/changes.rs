@@ -6,7 +6,7 @@ use pacemaker_core::State;
 
 /// A node that asks for its assignment, the routing table or the certificates.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Follower {
+pub struct Watcher {
     /// The basis of the document that it has.
     pub known: Option<Basis>,
     /// A number for the process that answers. Another process may be another program, or have a restored state, so the
@@ -14,7 +14,7 @@ pub struct Follower {
     pub source: u64,
 }
 
-impl Follower {
+impl Watcher {
     /// The beginning of the node's next document.
     pub(crate) fn continuity(self, state: &State, basis: Basis) -> Continuity {
         if state.supports(Feature::SentChanges) { Continuity::after(self.known, basis) } else { Continuity::default() }

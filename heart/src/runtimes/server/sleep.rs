@@ -12,12 +12,12 @@ pub(super) mod obstacles;
 use std::fs::File;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::process::ExitStatus;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use std::{env, io};
 
 use common::manifest::service::settings::SETTINGS_VARIABLE;
 use common::replication::DIRECT_VARIABLE;
-use common::server_sleep::{SLEEP_VARIABLE, ServerSleep, SleepObstacle, SleepPermission};
+use common::server_sleep::{ArchivedLog, SLEEP_VARIABLE, ServerSleep, SleepObstacle, SleepPermission};
 use futures_util::future::select_all;
 use rustix::fs::FlockOperation;
 use rustix::process::{Pid, kill_process};
@@ -36,7 +36,7 @@ use super::{RELAYED_VARIABLE, ServerKind, ServerSettings, lock, log, pause, this
 /// The buffer for each direction of a connection. Results and imports pass in fewer calls than with the usual 8 KiB.
 const BUFFER_BYTES: usize = 64 << 10;
 /// The time until a server is asked again, if it has an obstacle that does not end by itself.
-const OBSTACLE_DELAY: Duration = Duration::from_secs(300);
+const OBSTACLE_DELAY: Duration = Duration::from_secs(60);
 /// The time between two looks at a server that is starting. Its first client is waiting.
 const START_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
@@ -80,8 +80,15 @@ struct SleepingServer<'a> {
     lock: Option<File>,
     /// A task for each open connection.
     clients: JoinSet<()>,
-    /// What has kept the server awake at the last attempt to sleep.
-    obstacle: Option<SleepObstacle>,
+    /// The reason for staying awake at the last attempt to sleep, and the time of that attempt.
+    obstacle: Option<(SleepObstacle, Instant)>,
+}
+
+/// The result of asking an idle server.
+enum SleepVerdict {
+    /// It may sleep, with this end of its archive.
+    MaySleep(Option<ArchivedLog>),
+    StaysAwake(SleepObstacle),
 }
 
 impl SleepingServer<'_> {
@@ -92,8 +99,10 @@ impl SleepingServer<'_> {
 
         loop {
             let is_idle = self.child.is_some() && self.clients.is_empty();
-            let is_hindered = self.obstacle.is_some_and(|obstacle| obstacle != SleepObstacle::UnarchivedLog);
-            let delay = if is_hindered { OBSTACLE_DELAY } else { idle_limit };
+            let delay = match self.obstacle {
+                Some((SleepObstacle::UnarchivedLog, _)) | None => idle_limit,
+                Some((_, found)) => OBSTACLE_DELAY.saturating_sub(found.elapsed()).max(idle_limit),
+            };
             tokio::select! {
                 biased;
                 error = ended(&mut self.child) => return Err(error),
@@ -105,9 +114,9 @@ impl SleepingServer<'_> {
                     self.clients.spawn(async move { relay(client, address).await.unwrap_or_default() });
                 }
                 // A client that connects meanwhile ends the attempt.
-                found = until_drowsy(self.kind, self.settings, self.address, delay), if is_idle => match found {
-                    Ok(None) => self.sleep().await?,
-                    Ok(Some(obstacle)) => self.record_obstacle(obstacle),
+                verdict = check_when_idle(self.kind, self.settings, self.address, delay), if is_idle => match verdict {
+                    Ok(SleepVerdict::MaySleep(archived)) => self.sleep(archived).await?,
+                    Ok(SleepVerdict::StaysAwake(obstacle)) => self.record_obstacle(obstacle),
                     Err(error) => log(&format!("staying awake, because it could not be checked: {error}")),
                 },
             }
@@ -120,7 +129,7 @@ impl SleepingServer<'_> {
             return Ok(());
         }
 
-        links::publish(ServerSleep::Awake)?;
+        links::publish(&ServerSleep::Awake)?;
         let mut command = Command::from(this_program());
         command.args(env::args_os().skip(1));
         command.env_remove(SLEEP_VARIABLE).env(RELAYED_VARIABLE, self.address.to_string());
@@ -139,7 +148,7 @@ impl SleepingServer<'_> {
     }
 
     /// Stops the server, unless a swap needs it: a swap is undone if the server does not start with the new data.
-    async fn sleep(&mut self) -> io::Result<()> {
+    async fn sleep(&mut self, archived: Option<ArchivedLog>) -> io::Result<()> {
         let data = &self.settings.data;
         if pause::is_announced(data) || pause::is_wanted(data)? {
             return Ok(());
@@ -152,11 +161,12 @@ impl SleepingServer<'_> {
 
         // Without that time, the next backup wakes the server.
         let changed = self.kind.last_change.and_then(|last_change| last_change(data).ok());
-        links::publish(ServerSleep::Asleep { changed: changed.filter(|_| is_clean) })
+        links::publish(&ServerSleep::Asleep { changed: changed.filter(|_| is_clean), archived })
     }
 
     fn record_obstacle(&mut self, obstacle: SleepObstacle) {
-        if self.obstacle.replace(obstacle) != Some(obstacle) {
+        let previous = self.obstacle.replace((obstacle, Instant::now()));
+        if previous.is_none_or(|(previous, _)| previous != obstacle) {
             log(&format!("staying awake, because {obstacle}"));
         }
     }
@@ -175,21 +185,22 @@ impl SleepingServer<'_> {
     }
 }
 
-/// Waits until an idle server is allowed to sleep, and returns what keeps it awake anyway.
-async fn until_drowsy(
+/// Waits until an idle server is allowed to sleep, and asks it for obstacles.
+async fn check_when_idle(
     kind: &ServerKind,
     settings: &ServerSettings,
     address: SocketAddr,
     delay: Duration,
-) -> io::Result<Option<SleepObstacle>> {
+) -> io::Result<SleepVerdict> {
     loop {
         host::delay(delay).await;
         match links::permission() {
             SleepPermission::Withheld => {}
-            SleepPermission::Always => return Ok(None),
+            SleepPermission::Always => return Ok(SleepVerdict::MaySleep(None)),
             SleepPermission::UnlessNeeded { archived } => {
                 let check = SleepCheck { address, password: settings.password.clone(), archived };
-                return (kind.sleep_obstacle)(&check).await;
+                let obstacle = (kind.sleep_obstacle)(&check).await?;
+                return Ok(obstacle.map_or(SleepVerdict::MaySleep(check.archived), SleepVerdict::StaysAwake));
             }
         }
     }

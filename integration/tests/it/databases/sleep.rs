@@ -3,6 +3,8 @@
 use anyhow::{Context as _, Result};
 use common::api::NoQuery;
 use common::api::recovery::ARCHIVE;
+use common::server_sleep::ServerSleep;
+use common::time::Timestamp;
 use integration::{ALL_ROLES, DevOptions, DevProcess, NamespaceCluster, PmOutput, TestApp, eventually};
 use serde_json::{Value, json};
 use testing::{need, require};
@@ -30,7 +32,7 @@ fn shop(plugin: &str) -> Result<TestApp> {
 }
 
 async fn start() -> Result<DevProcess> {
-    let intervals = "database_check=15000,archive=1000";
+    let intervals = "database_check=15000,archive=15000";
     DevProcess::start_with(DevOptions { isolated: true, intervals, ..DevOptions::default() }).await
 }
 
@@ -90,8 +92,21 @@ async fn mariadb_sleeps_after_sleep_is_set_unless_it_has_events() -> Result<()> 
         log(&dev).await.filter(|log| log.contains("staying awake, because it has scheduled events"))
     });
     assert!(!is_asleep(&log.await?));
+    let dropped = node::tls::wall_clock();
+    query(&dev, "DROP EVENT tidy;").await?;
+    let changed = eventually("the server sleeps", async || last_change(&dev)).await?;
+    assert!(changed >= dropped, "the next backup must not repeat the event");
     dev.mark_passed();
     Ok(())
+}
+
+/// The last change that the first instance, a sleeping MariaDB, has published.
+fn last_change(dev: &DevProcess) -> Option<Timestamp> {
+    let status = std::fs::read_link(dev.data().join("heart/instances/1/tmp/sleep-status")).ok()?;
+    match serde_json::from_str(status.to_str()?).ok()? {
+        ServerSleep::Asleep { changed, .. } => changed,
+        ServerSleep::Awake => None,
+    }
 }
 
 /// Checks that the scheduled backup of an unchanged server leaves it asleep, and can be restored.

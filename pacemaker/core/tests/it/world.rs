@@ -6,9 +6,9 @@
 
 mod crons;
 mod fences;
-mod followers;
 mod heart;
 mod router;
+mod watchers;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -46,9 +46,9 @@ use pacemaker_views::why::explain_application;
 
 pub(crate) use self::crons::Crons;
 pub(crate) use self::fences::Fences;
-use self::followers::Followers;
 pub(crate) use self::heart::{Behaviour, Heart};
 pub(crate) use self::router::Router;
+use self::watchers::Watchers;
 use crate::generators::{CLUSTER_HOSTNAME, node, package};
 use crate::random::Random;
 
@@ -82,7 +82,7 @@ pub(crate) struct World {
     pub(crate) now: Timestamp,
     pub(crate) reports: NodeReports,
     planner: Planner,
-    followers: Followers,
+    watchers: Watchers,
     pub(crate) crons: Crons,
     pub(crate) hearts: BTreeMap<NodeId, Heart>,
     pub(crate) routers: BTreeMap<NodeId, Router>,
@@ -132,7 +132,7 @@ impl World {
             now: Timestamp(1_000_000),
             reports: NodeReports { elected: Timestamp(1_000_000), ..NodeReports::default() },
             planner: Planner::default(),
-            followers: Followers::new(seed),
+            watchers: Watchers::new(seed),
             has_installers: false,
             crons: Crons::new(seed),
             hearts: BTreeMap::new(),
@@ -211,7 +211,7 @@ impl World {
         let result = self.state.apply(command, &ctx);
         let violations = invariants::invariants(&self.state);
         assert!(violations.is_empty(), "after {command:?}: {violations:#?}");
-        self.followers.follow(&self.state);
+        self.watchers.follow(&self.state);
         result
     }
 
@@ -369,7 +369,7 @@ impl World {
     /// Elects a new leader, which knows none of the earlier reports.
     pub(crate) fn elect(&mut self) {
         self.planner = Planner::default();
-        self.followers.change_leader();
+        self.watchers.change_leader();
         self.reports = NodeReports { elected: self.now, ..NodeReports::default() };
     }
 
@@ -401,7 +401,7 @@ impl World {
 
     pub(crate) fn send_report(&mut self, report: Report) {
         if let Some(heart) = &report.heart {
-            self.followers.report(report.node, heart);
+            self.watchers.report(report.node, heart);
         }
         if self.duplicates > 0 && self.random.one_in(self.duplicates) {
             let due = self.now.after(Span(self.random.below(1_000)));

@@ -38,6 +38,7 @@ impl BackupRunner {
 
         let digest = hasher.finish();
         let mut stored = StoredObject {
+            repeats: None,
             reading: None,
             packs: None,
             restored_size: Some(trailer.unpacked_size(size)),

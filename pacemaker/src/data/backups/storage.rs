@@ -79,6 +79,7 @@ impl BackupRunner {
     ) -> io::Result<StoredObject> {
         let (bytes, trailer) = Trailer::of(bytes);
         let stored = |content: PackageReference, location| StoredObject {
+            repeats: None,
             reading: None,
             packs: None,
             restored_size: Some(trailer.unpacked_size(content.size)),

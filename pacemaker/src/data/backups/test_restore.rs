@@ -175,7 +175,7 @@ impl BackupRunner {
         }
 
         if let Some(host) = self.copy_host(&due) {
-            transfer.admit().await?;
+            transfer.admit_if_locked_out().await?;
             let is_schema_only = test.depth == TestDepth::Schema;
             let wanted = WantedCopy { host, source: &test.backup, purpose: CopyPurpose::Test, is_schema_only };
             return Ok(Box::pin(self.server_copies().make_copy(&attempt, wanted)).await?.contents);

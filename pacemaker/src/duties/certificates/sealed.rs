@@ -7,7 +7,7 @@ use pacemaker_core::State;
 use pacemaker_core::records::certificates::{Authority, ExternalAccount, KnownCertificate, Origin};
 use pacemaker_core::records::settings::Sealed;
 use pacemaker_views::certificates::for_routers::missing_at_router;
-use pacemaker_views::changes::Follower;
+use pacemaker_views::changes::Watcher;
 
 use super::pem::ParsedCertificate;
 use crate::auth::sealing::{OpenError, Sealer};
@@ -61,7 +61,7 @@ pub(crate) fn generation_for_routers(state: &State) -> Generation {
 }
 
 /// The certificates that a router lacks, with open keys.
-pub(crate) fn for_routers(state: &State, sealer: &Sealer, router: Follower) -> Certificates {
+pub(crate) fn for_routers(state: &State, sealer: &Sealer, router: Watcher) -> Certificates {
     let certificates = state.certificates();
     let account = match &certificates.authority {
         Some(Authority::Acme(acme)) => acme.account.as_ref(),

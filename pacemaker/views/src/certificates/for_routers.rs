@@ -7,7 +7,7 @@ use common::changes::{Basis, Continuity};
 use pacemaker_core::State;
 use pacemaker_core::records::certificates::KnownCertificate;
 
-use crate::changes::Follower;
+use crate::changes::Watcher;
 
 /// The certificates in use that a router lacks.
 #[derive(Debug)]
@@ -21,7 +21,7 @@ pub struct MissingAtRouter<'a> {
 }
 
 /// The certificates for a router. Numbers only rise, so it lacks those after the last number of its basis.
-pub fn missing_at_router(state: &State, router: Follower) -> MissingAtRouter<'_> {
+pub fn missing_at_router(state: &State, router: Watcher) -> MissingAtRouter<'_> {
     let mut certificates = state.certificates().in_use();
     let checksum = Certificates::checksum_of(certificates.iter().map(|(number, names, _)| (*number, names)));
 

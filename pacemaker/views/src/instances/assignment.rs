@@ -44,7 +44,7 @@ use pacemaker_core::toolchains::servers;
 
 use self::changes::AllowedCallers;
 use self::commands::assigned_commands;
-use crate::changes::Follower;
+use crate::changes::Watcher;
 use crate::crons::calls;
 use crate::data::standbys::files::fence::assigned_fences;
 use crate::instances::grace;
@@ -81,10 +81,10 @@ pub fn assignment(state: &State, node: NodeId, term: u64) -> Option<Assignment> 
 }
 
 /// Like [`assignment`], but without the instances that the node already has.
-pub fn assignment_changes(state: &State, node: NodeId, term: u64, follower: Follower) -> Option<Assignment> {
+pub fn assignment_changes(state: &State, node: NodeId, term: u64, watcher: Watcher) -> Option<Assignment> {
     let record = state.node_records().get(&node)?;
     let allowed = AllowedCallers::of(state);
-    let mut continuity = follower.continuity(state, changes::basis(state, node, &allowed, follower.source));
+    let mut continuity = watcher.continuity(state, changes::basis(state, node, &allowed, watcher.source));
 
     let changed = state.instances_of_node(record).filter(|instance| instance.assigned).filter(|instance| {
         let Some(application) = state.applications().get(&instance.application) else { return false };

@@ -4,12 +4,13 @@
 //! its log in the archive. `heart/src/runtimes/server/sleep.rs` checks what only the server can see.
 
 use common::application::InstanceTypeSpec;
+use common::assignment::HeartReport;
 use common::id::{ApplicationId, InstanceId, NodeId, ServiceName};
 use common::instance::InstanceState;
 use common::manifest::service::{MYSQL, POSTGRES};
 use common::protocol::Feature;
-use common::server_sleep::{ArchivedLog, SleepPermission};
-use common::time::Span;
+use common::server_sleep::{ArchivedLog, ServerSleep, SleepPermission};
+use common::time::{Span, Timestamp};
 use pacemaker_core::State;
 use pacemaker_core::data::archives::plans::is_managed_postgres;
 use pacemaker_core::data::backups::nightly;
@@ -80,12 +81,50 @@ pub(crate) fn permission(state: &State, server: &Application) -> SleepPermission
     if !is_archived {
         return SleepPermission::UnlessNeeded { archived: None };
     }
-    match owner.backups.get(service).and_then(|backups| backups.archive.head.as_ref()) {
-        Some(head) => SleepPermission::UnlessNeeded {
-            archived: Some(ArchivedLog { lineage: head.lineage.clone(), transactions: head.transactions }),
-        },
+    match archive_end(owner, service) {
+        Some((end, _)) => SleepPermission::UnlessNeeded { archived: Some(end) },
         None => SleepPermission::Withheld,
     }
+}
+
+/// The end of a service's archive, and its time by the server's clock.
+fn archive_end(owner: &Application, service: &ServiceName) -> Option<(ArchivedLog, Timestamp)> {
+    let archive = &owner.backups.get(service)?.archive;
+    let head = archive.head.as_ref()?;
+    let end = ArchivedLog { lineage: head.lineage.clone(), transactions: head.transactions };
+    Some((end, archive.chains.last()?.until()))
+}
+
+/// A sleeping server, as far as the leader can rely on it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SleepingDatabase {
+    /// The last change of its data, by the leader's clock. None if that is unknown.
+    pub changed: Option<Timestamp>,
+    /// True if the archive has all of its transactions.
+    pub is_archived: bool,
+}
+
+/// The server of a service, if its node's report says that it sleeps.
+pub fn reported_sleep(
+    state: &State,
+    served: &ServiceReference,
+    report: &HeartReport,
+    now: Timestamp,
+) -> Option<SleepingDatabase> {
+    let (instance, _) = sleeper_of(state, served.application, &served.service)?;
+    let end = archive_end(state.applications().get(&served.application)?, &served.service);
+    judge_status(report.server_sleep.get(&instance)?, end, now.since(report.clock?))
+}
+
+/// `lag` is the time by which the node's clock is behind. Without it, a change could seem older than a backup that
+/// lacks it.
+fn judge_status(status: &ServerSleep, end: Option<(ArchivedLog, Timestamp)>, lag: Span) -> Option<SleepingDatabase> {
+    let ServerSleep::Asleep { changed, archived } = status else { return None };
+
+    // After a restore of the cluster, the archive may end before what the server has seen.
+    let archived_until = end.filter(|(end, _)| archived.as_ref() == Some(end)).map(|(_, until)| until);
+    let changed = changed.or(archived_until).map(|at| at.after(lag));
+    Some(SleepingDatabase { changed, is_archived: archived_until.is_some() })
 }
 
 /// True if an instance of any release runs the application's code, or is about to.
@@ -141,4 +180,32 @@ pub fn due_restarts(state: &State, reports: &NodeReports) -> Vec<ServiceReferenc
             && matches!(permission(state, server), SleepPermission::UnlessNeeded { .. })
     };
     state.applications().values().filter(needs_restart).filter_map(|server| server.serves.clone()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn log(transactions: u64) -> ArchivedLog {
+        ArchivedLog { lineage: "1/1".to_owned(), transactions }
+    }
+
+    #[test]
+    fn change_on_a_node_whose_clock_is_behind_does_not_seem_older() {
+        let mariadb = ServerSleep::Asleep { changed: Some(Timestamp(4_000)), archived: None };
+        let postgres = ServerSleep::Asleep { changed: None, archived: Some(log(7)) };
+
+        for (status, end) in [(mariadb, None), (postgres, Some((log(7), Timestamp(4_000))))] {
+            assert_eq!(judge_status(&status, end, Span(85_000)).unwrap().changed, Some(Timestamp(89_000)));
+        }
+    }
+
+    #[test]
+    fn server_that_is_ahead_of_a_restored_archive_counts_as_changed() {
+        let status = ServerSleep::Asleep { changed: None, archived: Some(log(9)) };
+
+        let sleeping = judge_status(&status, Some((log(7), Timestamp(4_000))), Span(0));
+
+        assert_eq!(sleeping, Some(SleepingDatabase { changed: None, is_archived: false }));
+    }
 }

@@ -21,7 +21,7 @@ use pacemaker_core::routes::hostnames::short_hostnames;
 use pacemaker_core::routes::hostnames::{current_hostnames, routed_types, type_hostnames, version_hostname};
 use pacemaker_core::routes::table::{self, api_hostnames};
 
-use crate::changes::Follower;
+use crate::changes::Watcher;
 use crate::routes::https;
 use crate::routes::primary_domains::primary_domain;
 
@@ -31,7 +31,7 @@ pub fn routes(state: &State) -> RoutingTable {
 }
 
 /// Like [`routes`], but without the applications whose routes a router already has.
-pub fn route_changes(state: &State, router: Follower) -> RoutingTable {
+pub fn route_changes(state: &State, router: Watcher) -> RoutingTable {
     let pages = state.applications().values().flat_map(|application| application.rules.pages.keys());
     let context = fingerprint(&(router.source, Vec::from_iter(pages)));
     with_continuity(state, router.continuity(state, Basis { position: state.applied().0, context }))

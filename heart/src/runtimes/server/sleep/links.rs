@@ -45,9 +45,9 @@ pub(super) fn permission() -> SleepPermission {
 
 /// Publishes this server's status. The old status goes even on a full disk: the leader would not archive the log of a
 /// server that seems to sleep.
-pub(super) fn publish(status: ServerSleep) -> io::Result<()> {
+pub(super) fn publish(status: &ServerSleep) -> io::Result<()> {
     let link = env::temp_dir().join(STATUS_LINK);
-    replace_link(&link, &serde_json::to_string(&status)?).or_else(|_| remove_file_if_present(&link))
+    replace_link(&link, &serde_json::to_string(status)?).or_else(|_| remove_file_if_present(&link))
 }
 
 /// Removes the status of an earlier run.

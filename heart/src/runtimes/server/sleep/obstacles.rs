@@ -48,9 +48,14 @@ pub(in crate::runtimes::server) fn of_mariadb(check: &SleepCheck) -> ObstacleSea
         UNION SELECT 'memory' FROM information_schema.tables WHERE engine = 'MEMORY' AND table_rows > 0 \
         AND table_schema NOT IN ('information_schema', 'mysql', 'performance_schema', 'sys')";
 
+    // For the same reason, a dropped event is recorded as a change of the routines.
+    const RECORD_DROPPED_EVENTS: &str = "SET @dropped = (SELECT variable_value > 0 \
+        FROM information_schema.global_status WHERE variable_name = 'COM_DROP_EVENT'); \
+        EXECUTE IMMEDIATE IF(@dropped, 'CREATE OR REPLACE PROCEDURE mysql.event_was_dropped() DO 0', 'DO 0')";
+
     let address = check.address;
     let search = host::blocking(move || {
-        Ok(match mariadb::client::query(address, QUERY)?.lines().next() {
+        Ok(match mariadb::client::query(address, &format!("{RECORD_DROPPED_EVENTS}; {QUERY}"))?.lines().next() {
             None => None,
             Some("events") => Some(SleepObstacle::Events),
             Some(_) => Some(SleepObstacle::MemoryTables),

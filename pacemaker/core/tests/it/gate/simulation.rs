@@ -505,6 +505,9 @@ fn unsettled_reason(world: &World) -> Option<String> {
         if application.job.is_some() || application.switch.is_some() || application.warm.is_some() {
             return Some(format!("application {} is busy", application.id));
         }
+        if application.fallback_until.is_some() {
+            return Some(format!("application {} is watched after a switch", application.id));
+        }
         if application.crons.values().any(|cron| !cron.live.is_empty()) {
             return Some(format!("crons of application {} run", application.id));
         }

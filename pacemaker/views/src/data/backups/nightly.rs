@@ -127,12 +127,13 @@ pub fn nightly_usage(state: &State, id: ApplicationId, service: &ServiceName) ->
     Some(usage)
 }
 
-/// Each backup with the size of its objects. A pack that several backups share counts for the first of them.
+/// Each backup with the size of its objects. An object that several backups share counts for the first of them.
 fn own_sizes<'a>(backups: impl Iterator<Item = &'a Backup>) -> impl Iterator<Item = (&'a Backup, u64)> {
     let mut counted = BTreeSet::new();
+    let may_share = |backup: &Backup| backup.packs.is_some() || backup.reading.is_some();
     backups.map(move |backup| {
         let contents = backup.objects().map(|(content, _)| content);
-        let own = contents.filter(|content| backup.packs.is_none() || counted.insert(&content.digest));
+        let own = contents.filter(|content| !may_share(backup) || counted.insert(&content.digest));
         (backup, own.map(|content| content.size).fold(0, u64::saturating_add))
     })
 }

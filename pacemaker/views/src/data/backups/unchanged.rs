@@ -12,19 +12,15 @@ use pacemaker_core::records::backups::{Backup, BackupLocation};
 const CLOCK_MARGIN: Span = Span::seconds(60);
 
 /// The backup that has the data which a scheduled order would read from a sleeping server. `changed` is the last change
-/// that the server's files show.
-pub fn repeatable_backup(state: &State, due: &DueOrder, changed: Option<Timestamp>) -> Option<Backup> {
+/// of its data.
+pub fn repeatable_backup(state: &State, due: &DueOrder, changed: Timestamp) -> Option<Backup> {
     let is_scheduled = due.order.kind == OrderKind::BackUp(None) && due.order.requested_by.is_none();
     let backups = copies::backups_of(state, due.application, &due.service)?;
     if !is_scheduled || backups.failed_test().is_some() {
         return None;
     }
 
-    // A PostgreSQL sleeps only when its archive has every transaction.
-    let archive = &backups.archive;
-    let archived = archive.chains.last().filter(|_| archive.head.is_some()).map(|chain| chain.until());
-    let last_change = changed.or(archived)?.max(backups.replaced_at.unwrap_or_default());
-
+    let last_change = changed.max(backups.replaced_at.unwrap_or_default());
     let newest = backups.ordinary_backups().next_back()?;
     let is_current = newest.reading.as_ref()?.began > last_change.after(CLOCK_MARGIN);
     (is_current && is_where_new_backups_go(state, newest)).then(|| newest.clone())

@@ -14,7 +14,7 @@ use common::routing_table::RoutingTable;
 use common::secret::Secret;
 use pacemaker_core::State;
 use pacemaker_views::certificates::for_routers::missing_at_router;
-use pacemaker_views::changes::Follower;
+use pacemaker_views::changes::Watcher;
 use pacemaker_views::instances::assignment::{assignment, assignment_changes};
 use pacemaker_views::routes::table::{route_changes, routes};
 
@@ -23,7 +23,7 @@ use crate::random::Random;
 /// One response or acknowledgment in this many is lost.
 const LOSS: u64 = 4;
 
-pub(crate) struct Followers {
+pub(crate) struct Watchers {
     /// Not the world's generator, because the regression seeds depend on its sequence.
     random: Random,
     /// The pacemaker that answers.
@@ -36,7 +36,7 @@ pub(crate) struct Followers {
     at_leader: BTreeMap<NodeId, HeartReport>,
 }
 
-impl Followers {
+impl Watchers {
     pub(crate) fn new(seed: u64) -> Self {
         Self {
             random: Random::new(seed),
@@ -60,7 +60,7 @@ impl Followers {
         for node in state.node_records().keys() {
             if !self.random.one_in(LOSS) {
                 let known = self.assignments.remove(node);
-                let ask = |follower| assignment_changes(state, *node, 1, follower).unwrap();
+                let ask = |watcher| assignment_changes(state, *node, 1, watcher).unwrap();
                 let next = self.advance(known.as_ref(), ask, assignment(state, *node, 1).unwrap());
                 self.assignments.insert(*node, next);
             }
@@ -69,12 +69,12 @@ impl Followers {
         if !self.random.one_in(LOSS) {
             self.table = Some(self.advance(self.table.as_ref(), |router| route_changes(state, router), routes(state)));
 
-            let mut whole = certificates(state, Follower::default());
+            let mut whole = certificates(state, Watcher::default());
             whole.continuity = Continuity::default();
             // A known certificate may have lost a name, and the router then asks for all.
-            let ask = |router: Follower| match certificates(state, router) {
+            let ask = |router: Watcher| match certificates(state, router) {
                 changes if changes.clone().complete(self.certificates.as_ref()).is_ok() => changes,
-                _ => certificates(state, Follower { known: None, ..router }),
+                _ => certificates(state, Watcher { known: None, ..router }),
             };
             self.certificates = Some(self.advance(self.certificates.as_ref(), ask, whole));
         }
@@ -83,11 +83,11 @@ impl Followers {
     fn advance<T: Followed + Debug + PartialEq>(
         &self,
         known: Option<&T>,
-        ask: impl Fn(Follower) -> T,
+        ask: impl Fn(Watcher) -> T,
         mut whole: T,
     ) -> T {
-        let follower = Follower { known: known.and_then(|known| known.continuity().basis), source: self.source };
-        let next = ask(follower).complete(known).unwrap();
+        let watcher = Watcher { known: known.and_then(|known| known.continuity().basis), source: self.source };
+        let next = ask(watcher).complete(known).unwrap();
 
         whole.continuity_mut().basis = next.continuity().basis;
         assert_eq!(next, whole, "the changes give another result than the whole");
@@ -115,7 +115,7 @@ impl Followers {
 }
 
 /// The certificates for a router, with their keys still sealed.
-fn certificates(state: &State, router: Follower) -> Certificates {
+fn certificates(state: &State, router: Watcher) -> Certificates {
     let missing = missing_at_router(state, router);
     let certificates = missing.certificates.into_iter().map(|(number, names, known)| {
         Certificate { number, names, chain: known.chain.clone(), key: Secret::new(known.key.0.clone()) }.into()
