@@ -7,6 +7,7 @@
 //! The roles count, and are read once a second. Failures here are logged, and affect nothing else.
 
 mod answer;
+mod chunks;
 mod machine;
 mod minutes;
 mod seconds;

@@ -43,12 +43,18 @@ impl Statistics {
                 steps.add(current_minute.start, &bytes);
             }
         }
-        for (second, bytes) in seconds {
-            steps.add(second, &bytes);
+        for (second, chunks) in seconds {
+            for chunk in chunks.iter().filter(|chunk| chunk.may_answer(query)) {
+                steps.add(second, &chunk.bytes);
+            }
         }
 
         Record { steps: steps.steps, ..machine::sizes(&self.data) }
     }
+}
+
+pub(super) fn has_requests(amount: &PeriodMetrics) -> bool {
+    amount.latency.requests() > 0 || amount.errors > 0
 }
 
 /// The requested steps, while they are put together.
@@ -65,7 +71,7 @@ impl Steps<'_> {
         };
         let is_wanted = |application, amount: &PeriodMetrics| {
             self.query.application.is_none_or(|only| only == application)
-                && (!self.query.needs_requests || amount.latency.requests() > 0 || amount.errors > 0)
+                && (!self.query.needs_requests || has_requests(amount))
         };
         let moment = match self.query.by {
             Some(series) => Moment::read_within(&mut bytes, series, is_wanted),

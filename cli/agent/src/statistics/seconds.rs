@@ -5,6 +5,8 @@ use std::sync::Arc;
 
 use common::statistics::Moment;
 
+use super::chunks::{Chunk, split};
+
 /// How many seconds are kept.
 const RETAINED_SECONDS: u64 = 3600;
 /// The limit on their total size in bytes: with 1,000 busy instances behind a router, it is enough for half an hour.
@@ -20,27 +22,30 @@ pub(super) struct Seconds {
 }
 
 /// The time of a second, and its encoded content.
-pub(super) type Second = (u64, Arc<[u8]>);
+pub(super) type Second = (u64, Arc<[Chunk]>);
+
+fn size(chunks: &[Chunk]) -> usize {
+    chunks.iter().map(|chunk| size_of::<Chunk>() + chunk.bytes.len()).sum()
+}
 
 impl Seconds {
     /// Adds a second, and drops the oldest seconds if there is no room.
     pub(super) fn add(&mut self, second: u64, moment: &Moment) {
         // If the clock was set back, drop the seconds that are now in the future.
-        while let Some((_, bytes)) = self.entries.pop_back_if(|(newest, _)| *newest > second) {
-            self.bytes -= bytes.len();
+        while let Some((_, chunks)) = self.entries.pop_back_if(|(newest, _)| *newest > second) {
+            self.bytes -= size(&chunks);
         }
 
-        let mut bytes = Vec::new();
-        moment.write(&mut bytes);
-        self.bytes += bytes.len();
-        self.entries.push_back((second, bytes.into()));
+        let chunks = split(moment);
+        self.bytes += size(&chunks);
+        self.entries.push_back((second, chunks.into()));
 
         let since = self.since.get_or_insert(second);
         *since = (*since).min(second);
-        while let Some((oldest, bytes)) = self.entries.front()
+        while let Some((oldest, chunks)) = self.entries.front()
             && (oldest.saturating_add(RETAINED_SECONDS) <= second || self.bytes > MAX_BYTES)
         {
-            self.bytes -= bytes.len();
+            self.bytes -= size(chunks);
             *since = (*since).max(oldest.saturating_add(1));
             self.entries.pop_front();
         }
