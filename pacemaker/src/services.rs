@@ -61,6 +61,7 @@ use crate::leader::Leader;
 use crate::services::locks::LockStream;
 use crate::services::read_only::ReadOnlyAccount;
 use crate::services::servers::ManagedService;
+use crate::services::sleep::KnownSleep;
 use crate::services::tls::TlsPolicy;
 
 pub(crate) use self::beside::{SideDatabase, Swap, TEST_LOAD_NUMBER};
@@ -369,9 +370,11 @@ pub(crate) async fn sizes(application: ApplicationId, context: &ClusterContext, 
     let record = context.read(|state| state.applications().get(&application).cloned());
     let services = record.iter().flat_map(|application| &application.services);
     let sizes = services.map(async |service| {
-        let is_asleep = sleep::is_asleep(leader, &context.replica, application, &service.name).await;
+        let status = sleep::known_sleep(leader, &context.replica, application, &service.name).await;
+        let is_asleep = matches!(status, KnownSleep::Asleep(_));
         let measure = async {
-            let request = request_for(record.as_ref().filter(|_| !is_asleep)?, service, context).ok()?;
+            let request =
+                request_for(record.as_ref().filter(|_| status == KnownSleep::Awake)?, service, context).ok()?;
             let provider = provider(&request).ok()?;
             let measured = join(provider.size(request.clone()), provider.is_unused(request));
             let (bytes, is_unused) = tokio::time::timeout(CONNECT_LIMIT, measured).await.ok()?;

@@ -5,7 +5,7 @@ import subprocess
 import time
 from functools import partial
 
-from cluster import Cluster, JudgeError, wait_until
+from cluster import Cluster, JudgeError
 from costs import idle_percent, megabytes, milliseconds, visit
 
 PAGE = """<?php
@@ -18,7 +18,8 @@ echo $database->query('SELECT number FROM items')->fetchColumn();
 """
 # PHP's workers have ended by then, and PostgreSQL's log is archived.
 REST_SECONDS = 60
-SLEEP_TIMEOUT_SECONDS = 900
+LIST_PAUSE_SECONDS = 45
+SLEEP_ATTEMPTS = 20
 
 
 def query(cluster: Cluster, site: str) -> None:
@@ -29,6 +30,15 @@ def query(cluster: Cluster, site: str) -> None:
 def disk_megabytes(cluster: Cluster) -> int:
     usage = subprocess.run(["du", "-smx", cluster.directory / "data"], capture_output=True, text=True, check=False)
     return int(usage.stdout.split()[0])
+
+
+def wait_until_asleep(cluster: Cluster, count: int) -> None:
+    """The list connects to the servers that are awake, so they need a long pause between two lists."""
+    for _ in range(SLEEP_ATTEMPTS):
+        time.sleep(LIST_PAUSE_SECONDS)
+        if cluster.pm(["service", "list"]).text.count("asleep") == count:
+            return
+    raise JudgeError("a database did not fall asleep")
 
 
 def measure(engine: str, cluster: Cluster, count: int) -> None:
@@ -52,8 +62,7 @@ def measure(engine: str, cluster: Cluster, count: int) -> None:
 
     for site in sites:
         cluster.pm(["set", site, "sleep=10s"]).require()
-    if not wait_until(lambda: cluster.pm(["service", "list"]).text.count("asleep") == count, SLEEP_TIMEOUT_SECONDS):
-        raise JudgeError("a database did not fall asleep")
+    wait_until_asleep(cluster, count)
     report("asleep")
     first = statistics.median(milliseconds(partial(query, cluster, site), rounds=1) for site in sites)
     later = milliseconds(partial(query, cluster, sites[-1]), rounds=101)

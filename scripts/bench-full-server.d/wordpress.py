@@ -68,14 +68,13 @@ def measure(cluster: Cluster, count: int) -> None:
             time.sleep(MEMORY_INTERVAL_SECONDS)
     requests = [request for visitor in visits for request in visitor.result()]
 
-    applications = json.loads(cluster.pm(["service", "list", "--format", "json"]).text)
-    services = [service for application in applications for service in application["services"]]
-    backups = sum(len(service.get("backups", [])) for service in services)
-    without = sum(not service.get("backups") for service in services)
-    print(f"requests: {describe(requests)}")
+    failures = [request.failure for request in requests if request.failure]
+    print(f"requests: {describe(requests)}; {len(failures)} failed", *failures[:20], sep="\n")
     print(f"first requests to a sleeping site: {describe([request for request in requests if request.is_first])}")
-    print(f"memory: median {statistics.median(memory):.0f} MB, at most {max(memory):.0f} MB")
-    print(f"backups: {backups}; {without} of {len(services)} services have none")
-    if failures := [request.failure for request in requests if request.failure]:
-        raise JudgeError(f"{len(failures)} requests failed:\n" + "\n".join(failures[:20]))
-    print("no request failed")
+    print(f"memory: median {statistics.median(memory):.0f} MB, at most {max(memory):.0f} MB", flush=True)
+
+    applications = json.loads(cluster.pm(["service", "list", "--format", "json"]).require().text)
+    backups = [len(service.get("backups", [])) for application in applications for service in application["services"]]
+    print(f"backups: {sum(backups)}; {backups.count(0)} of {len(backups)} services have none")
+    if failures:
+        raise JudgeError("requests failed")

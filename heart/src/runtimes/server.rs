@@ -47,7 +47,6 @@ use rustix::io::{FdFlags, fcntl_setfd};
 use rustix::process::Signal;
 use serde_json::Value;
 
-use self::sleep::obstacles::{ObstacleSearch, SleepCheck};
 use super::Language;
 
 pub(crate) use self::missing::watch_programs;
@@ -87,8 +86,6 @@ pub struct ServerKind {
     stop_signal: Signal,
     /// Asks the server whether it still refuses queries. None if it answers no client before it is ready.
     is_loading: Option<fn(&TcpStream, &Secret) -> io::Result<bool>>,
-    /// Asks the server whether anything keeps it awake.
-    sleep_obstacle: fn(&SleepCheck) -> ObstacleSearch,
     /// Reads the last change from the files of a stopped server. None if they do not show it.
     last_change: Option<fn(&Path) -> io::Result<Timestamp>>,
 }

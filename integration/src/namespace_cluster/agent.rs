@@ -30,6 +30,16 @@ impl NamespaceCluster {
         Ok(())
     }
 
+    /// Restarts an agent with other intervals, such as `archive=15000`.
+    ///
+    /// # Errors
+    /// If it is not running, or does not start.
+    pub fn restart_with_intervals(&mut self, machine: u8, intervals: &'static str) -> Result<()> {
+        self.kill_agent(machine)?;
+        self.machine_mut(machine)?.intervals = intervals;
+        self.start_agent(machine)
+    }
+
     /// Kills an agent (SIGKILL), but not the applications.
     ///
     /// # Errors

@@ -38,6 +38,8 @@ pub(super) struct Machine {
     has_fixed_address: bool,
     /// True if the agent reports shortages, although it shares the real machine with other tests.
     pub(super) sees_shortages: bool,
+    /// The agent's value of [`host::INTERVALS_VARIABLE`].
+    pub(super) intervals: &'static str,
     agent: Option<Child>,
     boot_count: u32,
     /// A disk for the pacemaker's directory or for all data, if the test needs one.
@@ -99,6 +101,7 @@ impl Machine {
             roles: roles.to_owned(),
             has_fixed_address: true,
             sees_shortages: false,
+            intervals: "archive=5000",
             agent: None,
             boot_count: 0,
             disk: None,
@@ -191,7 +194,7 @@ impl Machine {
             .env("XDG_CONFIG_HOME", self.directory.join("config"))
             .env("PM_HOST_DIRECTORIES", host_directories)
             .env("PM_TOOLCHAINS", "off")
-            .env(host::INTERVALS_VARIABLE, "archive=5000")
+            .env(host::INTERVALS_VARIABLE, self.intervals)
             .stdin(Stdio::null())
             .stdout(output.try_clone().context("sharing the output file")?)
             .stderr(output);

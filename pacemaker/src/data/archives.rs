@@ -39,6 +39,7 @@ use super::progress::Progress;
 use super::repairs::OVERLOAD_WAIT_MAX;
 use crate::duties::runner::{AttemptOutcome, Duty};
 use crate::services::WalReader;
+use crate::services::sleep::KnownSleep;
 
 /// The time between two rounds: the most that is lost together with the database's machine.
 const ROUND_INTERVAL: host::Interval = host::Interval::new("archive", Duration::from_secs(60));
@@ -169,8 +170,9 @@ impl Archiver {
         let now = replica.now();
 
         let goal = replica.read(|state| archive_goal(state, application, service, now));
-        let can_skip_round = match (goal, self.runner.sleeping(application, service).await) {
-            (Some(goal), Some(server)) => replica.read(|state| can_let_sleep(state, &key, goal, server)),
+        let can_skip_round = match (goal, self.runner.known_sleep(application, service).await) {
+            (Some(_), KnownSleep::Unknown) => return AttemptOutcome::RetryAfter(WAIT_INTERVAL),
+            (Some(goal), KnownSleep::Asleep(server)) => replica.read(|state| can_let_sleep(state, &key, goal, server)),
             _ => false,
         };
 

@@ -18,6 +18,7 @@ use pacemaker_views::managed_servers::sleep::sleeps_whenever_idle;
 use super::BackupRunner;
 use super::client::result;
 use crate::duties::runner::{AttemptOutcome, Duty};
+use crate::services::sleep::KnownSleep;
 use crate::services::{Transfer, read_only};
 
 /// The time between two checks of a database. Each costs a connection.
@@ -65,7 +66,7 @@ impl Duty for DatabaseChecks {
     async fn attempt(&self, check: &mut DatabaseCheck) -> AttemptOutcome {
         let DatabaseCheck { application, service, delay } = check;
         host::delay(*delay).await;
-        if *delay != SHORT_INTERVAL && self.0.sleeping(*application, service).await.is_some() {
+        if *delay != SHORT_INTERVAL && self.0.known_sleep(*application, service).await != KnownSleep::Awake {
             return AttemptOutcome::Done;
         }
         if let Err(error) = self.check(*application, service).await {

@@ -52,8 +52,11 @@ async fn take_over(api: Arc<Api>, call: Call<(ApplicationId, ServiceName)>) -> A
 
 async fn activity(api: Arc<Api>, call: Call<(ApplicationId, ServiceName)>) -> ApiResult<DatabaseActivity> {
     let (application, service) = call.path;
-    if services::sleep::is_asleep(&api.leader, &api.context.replica, application, &service).await {
-        return Err(database_failure(&format!("inspect `{service}`"), &io::Error::other("its server is asleep")));
+    if services::sleep::may_wake(&api.leader, &api.context.replica, application, &service).await {
+        return Err(database_failure(
+            &format!("inspect `{service}`"),
+            &io::Error::other("its server is asleep, or its node does not report"),
+        ));
     }
 
     let activity = services::activity(application, &service, &api.context).await;

@@ -122,7 +122,7 @@ async fn recent_findings(api: &Api, id: ApplicationId, service: &ServiceName, fi
 
 /// None if the service is not a database, or is asleep, or is down or silent, which the problems say already.
 async fn read_activity(api: &Api, id: ApplicationId, service: &ServiceName) -> Option<DatabaseActivity> {
-    if services::sleep::is_asleep(&api.leader, &api.context.replica, id, service).await {
+    if services::sleep::may_wake(&api.leader, &api.context.replica, id, service).await {
         return None;
     }
 

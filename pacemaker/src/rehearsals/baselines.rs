@@ -13,7 +13,7 @@ use crate::context::ClusterContext;
 use crate::duties::runner::{AttemptOutcome, Duty};
 use crate::leader::Leader;
 use crate::services::schemas;
-use crate::services::sleep::is_asleep;
+use crate::services::sleep::may_wake;
 
 /// The delay after a server did not answer. Until it has its baseline, rehearsals try none of its statements.
 const RETRY_DELAY: Duration = Duration::from_secs(30);
@@ -63,7 +63,7 @@ impl Duty for StatementBaselines {
         };
 
         // A new leader would otherwise wake every database.
-        if is_asleep(&self.leader, &self.context.replica, *application, service).await {
+        if may_wake(&self.leader, &self.context.replica, *application, service).await {
             return AttemptOutcome::RetryAfter(RETRY_DELAY);
         }
         if let Err(error) = schemas::store_baseline(*application, service, code, &self.context).await {

@@ -21,14 +21,27 @@ const REPORT_POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// The time between two searches for servers that must restart.
 const SEARCH_INTERVAL: Duration = Duration::from_secs(10);
 
-/// The server of a service, if its node has just reported that it sleeps.
-pub(crate) async fn sleeping_database(
+/// The status of a service's server, as far as the leader knows it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum KnownSleep {
+    /// It is awake, or never sleeps.
+    Awake,
+    Asleep(SleepingDatabase),
+    /// It can sleep, and its node has not reported lately. An overloaded node reports late, and waking all its servers
+    /// would exhaust its memory.
+    Unknown,
+}
+
+/// Reads the status of a service's server from its node's report, without waking it.
+pub(crate) async fn known_sleep(
     leader: &Leader,
     replica: &Replica,
     application: ApplicationId,
     service: &ServiceName,
-) -> Option<SleepingDatabase> {
-    let (_, node) = replica.read(|state| sleeper_of(state, application, service))?;
+) -> KnownSleep {
+    let Some((_, node)) = replica.read(|state| sleeper_of(state, application, service)) else {
+        return KnownSleep::Awake;
+    };
     let report = async {
         loop {
             if let Some(report) = leader.last_report(node).await {
@@ -37,16 +50,18 @@ pub(crate) async fn sleeping_database(
             host::delay(REPORT_POLL_INTERVAL).await;
         }
     };
-    let report = tokio::time::timeout(REPORT_TIMEOUT, report).await.ok()?;
+    let Ok(report) = tokio::time::timeout(REPORT_TIMEOUT, report).await else {
+        return KnownSleep::Unknown;
+    };
 
     let served = ServiceReference { application, service: service.clone() };
     let now = replica.now();
-    replica.read(|state| reported_sleep(state, &served, &report, now))
+    replica.read(|state| reported_sleep(state, &served, &report, now)).map_or(KnownSleep::Awake, KnownSleep::Asleep)
 }
 
-/// True if a connection to a service would wake its server.
-pub(crate) async fn is_asleep(leader: &Leader, replica: &Replica, id: ApplicationId, service: &ServiceName) -> bool {
-    sleeping_database(leader, replica, id, service).await.is_some()
+/// True if a connection to a service might wake its server.
+pub(crate) async fn may_wake(leader: &Leader, replica: &Replica, id: ApplicationId, service: &ServiceName) -> bool {
+    known_sleep(leader, replica, id, service).await != KnownSleep::Awake
 }
 
 /// The duty to restart a server once, while its application is asleep, so that it can sleep too.

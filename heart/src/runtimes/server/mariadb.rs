@@ -29,7 +29,6 @@ pub(super) const MARIADB: ServerKind = ServerKind {
     run: |settings| super::execute(command(&settings)?),
     stop_signal: Signal::TERM,
     is_loading: None,
-    sleep_obstacle: super::sleep::obstacles::of_mariadb,
     last_change: Some(|data| files::last_change(&data.join(DIRECTORY))),
 };
 

@@ -30,7 +30,6 @@ pub(super) const REDIS: ServerKind = ServerKind {
     run: |settings| super::execute(command(&settings)?),
     stop_signal: Signal::TERM,
     is_loading: Some(is_loading),
-    sleep_obstacle: super::sleep::obstacles::none,
     last_change: None,
 };
 

@@ -7,7 +7,7 @@
 //! leader says when it may (`links`), and the server is asked whether anything keeps it awake (`obstacles`).
 
 pub(crate) mod links;
-pub(super) mod obstacles;
+mod obstacles;
 
 use std::fs::File;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -199,7 +199,7 @@ async fn check_when_idle(
             SleepPermission::Always => return Ok(SleepVerdict::MaySleep(None)),
             SleepPermission::UnlessNeeded { archived } => {
                 let check = SleepCheck { address, password: settings.password.clone(), archived };
-                let obstacle = (kind.sleep_obstacle)(&check).await?;
+                let obstacle = obstacles::find(kind, &check).await?;
                 return Ok(obstacle.map_or(SleepVerdict::MaySleep(check.archived), SleepVerdict::StaysAwake));
             }
         }

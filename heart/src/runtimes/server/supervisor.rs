@@ -47,7 +47,6 @@ pub(super) const POSTGRES: ServerKind = ServerKind {
     run,
     stop_signal: Signal::INT,
     is_loading: None,
-    sleep_obstacle: super::sleep::obstacles::of_postgres,
     last_change: None,
 };
 

@@ -1,11 +1,14 @@
 //! Managed servers that sleep with their application, and small servers that grow.
 
+use std::time::Duration;
+
 use anyhow::{Context as _, Result};
 use common::api::NoQuery;
 use common::api::recovery::ARCHIVE;
 use common::server_sleep::ServerSleep;
 use common::time::Timestamp;
-use integration::{ALL_ROLES, DevOptions, DevProcess, NamespaceCluster, PmOutput, TestApp, eventually};
+use integration::{ALL_ROLES, DevOptions, DevProcess, NamespaceCluster, PmOutput, TestApp, eventually, lasts};
+use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 use testing::{need, require};
 
@@ -14,6 +17,8 @@ use crate::support::{deploy, pm_line};
 
 const ASLEEP: &str = "sleeping until the next connection";
 const STARTED: [&str; 2] = ["ready to accept connections", "ready for connections"];
+/// Each check and each round of the archive is a connection, so they must leave gaps of five seconds.
+const INTERVALS: &str = "database_check=15000,archive=15000";
 const WRITE: &str = "CREATE TABLE items AS SELECT 'teapot' AS name;";
 const READ: &str = "SELECT name FROM items;";
 
@@ -32,8 +37,7 @@ fn shop(plugin: &str) -> Result<TestApp> {
 }
 
 async fn start() -> Result<DevProcess> {
-    let intervals = "database_check=15000,archive=15000";
-    DevProcess::start_with(DevOptions { isolated: true, intervals, ..DevOptions::default() }).await
+    DevProcess::start_with(DevOptions { isolated: true, intervals: INTERVALS, ..DevOptions::default() }).await
 }
 
 async fn query(dev: &DevProcess, statements: &str) -> Result<String> {
@@ -112,6 +116,8 @@ fn last_change(dev: &DevProcess) -> Option<Timestamp> {
 /// Checks that the scheduled backup of an unchanged server leaves it asleep, and can be restored.
 async fn check_backups(plugin: &str) -> Result<()> {
     let mut cluster = NamespaceCluster::start_with_clocks(&[ALL_ROLES]).await?;
+    cluster.restart_with_intervals(1, INTERVALS)?;
+    cluster.wait_all_joined().await?;
     let logins = cluster.logins();
     let pm = async |line: &str, input: &str| {
         let words = Vec::from_iter(line.split(' '));
@@ -143,7 +149,7 @@ async fn check_backups(plugin: &str) -> Result<()> {
     eventually("the third backup is made", || has_backups(3)).await?;
 
     assert_eq!(log_in_sleep().await?.matches(ASLEEP).count(), sleeps);
-    pm("service backup shop db --delete 2", "").await?;
+    pm("service backup shop db --delete 2 --yes", "").await?;
     pm("service shell shop db", "DELETE FROM items;").await?;
     pm("service restore shop db --backup 3 --yes", "").await?;
     assert!(pm("service shell shop db", READ).await?.contains("teapot"));
@@ -161,6 +167,28 @@ async fn scheduled_backup_leaves_an_unchanged_mariadb_asleep() -> Result<()> {
 async fn scheduled_backup_leaves_an_unchanged_postgres_asleep() -> Result<()> {
     require(&[need::POSTGRES]);
     check_backups(POSTGRES).await
+}
+
+#[tokio::test]
+async fn server_on_a_node_that_does_not_report_stays_asleep() -> Result<()> {
+    require(&[need::MARIADB]);
+    let mut cluster = NamespaceCluster::start(&["pacemaker", "heart,router"]).await?;
+    cluster.restart_with_intervals(1, "database_check=8000")?;
+    cluster.wait_all_joined().await?;
+    cluster.deploy(&shop(MYSQL)?).await?;
+    let status = cluster.data(2).join("heart/instances/1/tmp/sleep-status");
+    let published = || std::fs::symlink_metadata(&status).and_then(|link| link.modified()).ok();
+    let is_asleep = async || std::fs::read_link(&status).ok()?.to_str()?.contains("asleep").then_some(());
+    eventually("the server sleeps", is_asleep).await?;
+    let before = published();
+
+    cluster.signal_agent(2, Signal::SIGSTOP)?;
+    lasts(Duration::from_secs(25)).await;
+
+    assert_eq!(published(), before);
+    cluster.signal_agent(2, Signal::SIGCONT)?;
+    cluster.mark_passed();
+    Ok(())
 }
 
 #[tokio::test]

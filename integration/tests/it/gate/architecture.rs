@@ -621,7 +621,10 @@ fn subjects_have_the_same_name_in_the_core_and_the_views() {
         .collect();
 
     // These combine several subjects of the core.
-    assert_eq!(only_in_views, ["plan.rs", "plan_builder.rs", "previews.rs", "problems.rs", "rehearsals.rs", "why.rs"]);
+    assert_eq!(
+        only_in_views,
+        ["changes.rs", "plan.rs", "plan_builder.rs", "previews.rs", "problems.rs", "rehearsals.rs", "why.rs"]
+    );
 }
 
 #[test]

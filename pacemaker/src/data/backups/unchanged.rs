@@ -5,21 +5,23 @@ use futures_util::TryStreamExt as _;
 use pacemaker_core::data::jobs::DueOrder;
 use pacemaker_core::records::backups::BackupReadInfo;
 use pacemaker_views::data::backups::unchanged::repeatable_backup;
-use pacemaker_views::managed_servers::sleep::SleepingDatabase;
 
 use crate::data::{BackupRunner, StoredObject};
-use crate::services::sleep;
+use crate::services::sleep::{self, KnownSleep};
 
 impl BackupRunner {
-    /// The server of a service, if it sleeps.
-    pub(in crate::data) async fn sleeping(&self, id: ApplicationId, service: &ServiceName) -> Option<SleepingDatabase> {
-        sleep::sleeping_database(&self.leader, &self.context.replica, id, service).await
+    /// The status of a service's server, without waking it.
+    pub(in crate::data) async fn known_sleep(&self, id: ApplicationId, service: &ServiceName) -> KnownSleep {
+        sleep::known_sleep(&self.leader, &self.context.replica, id, service).await
     }
 
     /// The object that serves as the next backup. None if the database must be read.
     pub(in crate::data) async fn repeat_unchanged(&self, due: &DueOrder) -> Option<StoredObject> {
         let began = self.context.replica.now();
-        let changed = self.sleeping(due.application, &due.service).await?.changed?;
+        let KnownSleep::Asleep(server) = self.known_sleep(due.application, &due.service).await else {
+            return None;
+        };
+        let changed = server.changed?;
         let last = self.context.read(|state| repeatable_backup(state, due, changed))?;
         let in_use = self.packages.in_use.keep(std::slice::from_ref(&last));
 
