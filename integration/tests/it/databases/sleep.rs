@@ -88,7 +88,11 @@ async fn mariadb_sleeps_after_sleep_is_set_unless_it_has_events() -> Result<()> 
     pm_line(&dev, "set shop sleep=5s").await?;
     wait_for_sleep(&dev).await?;
 
-    let is_listed = async || pm_line(&dev, "service list").await.ok()?.stdout.contains("asleep").then_some(());
+    let is_listed = async || {
+        // Until the leader has the report, the list connects to the server, which then needs time to fall asleep again.
+        lasts(Duration::from_secs(8)).await;
+        pm_line(&dev, "service list").await.ok()?.stdout.contains("asleep").then_some(())
+    };
     eventually("the list says so", is_listed).await?;
     assert!(query(&dev, READ).await?.contains("teapot"));
     query(&dev, "CREATE EVENT tidy ON SCHEDULE EVERY 1 DAY STARTS '2037-01-01' DO DELETE FROM items;").await?;
