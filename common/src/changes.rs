@@ -15,17 +15,17 @@ use serde::{Deserialize, Serialize};
 
 use crate::id::Generation;
 
-/// What a document was computed from. Its text is `POSITION.CONTEXT`.
+/// The inputs of a document. Its text is `POSITION.CONTEXT`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(try_from = "String", into = "String")]
 pub struct Basis {
-    /// How far the parts had got, such as the index of the log. A part with a later change must be sent again.
+    /// The progress of the parts, such as the index of the log. A part with a later change must be sent again.
     pub position: u64,
     /// A hash of all other inputs. If it differs, every part may have changed.
     pub context: u64,
 }
 
-/// How a document relates to the one before it.
+/// The relation of a document to the previous document.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Continuity {
     /// The basis to name in the next request; omitted if the pacemaker always sends the whole.
@@ -46,7 +46,7 @@ pub struct Mismatch;
 
 /// A document that may arrive without the parts that its receiver already has.
 pub trait Followed: Sized {
-    /// How it relates to the document before it.
+    /// Its relation to the previous document.
     fn continuity(&self) -> &Continuity;
 
     /// Like [`continuity`](Self::continuity), for changing it.

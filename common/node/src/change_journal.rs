@@ -34,7 +34,7 @@ pub struct ChangeJournal<T> {
     progress: Mutex<JournalProgress<T>>,
 }
 
-/// What this process has written.
+/// The record of the writes that this process has made.
 #[derive(Debug)]
 struct JournalProgress<T> {
     /// The newest whole document.
