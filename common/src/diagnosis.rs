@@ -161,20 +161,30 @@ fn advise_creating(failed: &Failed<'_>, database: &Database) -> Option<String> {
     ))
 }
 
-fn database_on_localhost(failed: &Failed<'_>) -> Option<String> {
+/// True if a program has looked for a database on its own machine.
+pub fn lacks_database(output: &str) -> bool {
+    local_database(output).is_some()
+}
+
+/// The database that a program has looked for on its own machine, and the port.
+fn local_database(output: &str) -> Option<(&'static Database, &str)> {
     let refused = pattern!(
         r#"(?:ECONNREFUSED|connecting to) (?:127\.0\.0\.1|::1|localhost):(\d+)|"(?:localhost|127\.0\.0\.1)"[^\n]*, port (\d+) failed|\.s\.PGSQL\.(5432)|localhost:(27017): "#
     );
     let is_mysql = pattern!(
         r"Can't connect to (local (MySQL )?server|(MySQL )?server on '(localhost|127\.0\.0\.1)(:3306)?' \(\D*111)"
     )
-    .is_match(failed.output);
-    let port = capture(refused, failed.output).or_else(|| is_mysql.then_some("3306"))?;
+    .is_match(output);
+    let port = capture(refused, output).or_else(|| is_mysql.then_some("3306"))?;
 
     // Developers who have two servers change the last digit.
     let is_near = |usual_port: &str| usual_port.len() == port.len() && usual_port.get(..3) == port.get(..3);
     let database = DATABASES.iter().find(|database| is_near(database.usual_port))?;
+    Some((database, port))
+}
 
+fn database_on_localhost(failed: &Failed<'_>) -> Option<String> {
+    let (database, port) = local_database(failed.output)?;
     let title = service::database(database.plugin)?.title;
     let variable = default_variables(database.plugin).next()?;
     let advice = format!("let the application read the URL in {variable} instead of connecting to localhost");

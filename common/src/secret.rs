@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::format::SecretFormat;
 pub(crate) use self::masking::looks_like_secret;
-pub use self::masking::{is_secret_name, texts_to_mask};
+pub use self::masking::{is_secret_name, masked_command_line, texts_to_mask};
 
 /// The text that replaces a secret in output.
 pub const MASK: &str = "•••";

@@ -373,8 +373,10 @@ pub(crate) async fn sizes(application: ApplicationId, context: &ClusterContext, 
         let status = sleep::known_sleep(leader, &context.replica, application, &service.name).await;
         let is_asleep = matches!(status, KnownSleep::Asleep(_));
         let measure = async {
-            let request =
-                request_for(record.as_ref().filter(|_| status == KnownSleep::Awake)?, service, context).ok()?;
+            if status != KnownSleep::Awake {
+                return None;
+            }
+            let request = request_for(record.as_ref()?, service, context).ok()?;
             let provider = provider(&request).ok()?;
             let measured = join(provider.size(request.clone()), provider.is_unused(request));
             let (bytes, is_unused) = tokio::time::timeout(CONNECT_LIMIT, measured).await.ok()?;

@@ -272,7 +272,7 @@ pub(super) fn wait(program: &str, child: &mut Child) -> Result<(), ToolError> {
     if status.success() {
         return Ok(());
     }
-    Err(failed(format!("{program} ended with {status}; its own message is above")))
+    Err(failed(format!("{program} ended with {status}; its own output says why")))
 }
 
 /// Prints a message for the user that is not an error.

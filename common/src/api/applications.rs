@@ -7,6 +7,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::background::{FinishingWorker, KilledInstance, WarmRelease};
+use super::backup_details::BackupReason;
 use super::backups::TestRestore;
 use super::data_copies::DataCopy;
 use super::jobs::JobStarted;
@@ -418,6 +419,9 @@ pub struct ApplicationView {
     /// True if it, or the original of a preview, is built with the programs of the nodes instead of toolchains.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub uses_installed_tools: bool,
+    /// True if it is the managed server of another application's service.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_server: bool,
     /// True for the preview of a pull request, whose data the backups of the cluster leave out.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_disposable: bool,
@@ -520,6 +524,15 @@ pub struct ServiceView {
 }
 
 impl ServiceView {
+    /// The newest backup of its own data. An upload may have been rejected, and the others have earlier data.
+    pub fn last_backup(&self) -> Option<&BackupView> {
+        let is_of_live_data = |backup: &&BackupView| {
+            let is_foreign = matches!(backup.occasion, Some(BackupReason::Upload | BackupReason::Recovery));
+            !is_foreign && !backup.is_replaced_data() && backup.copy.is_none()
+        };
+        self.backups.iter().filter(is_of_live_data).max_by_key(|backup| backup.number)
+    }
+
     /// The backup that a restore without a number takes. It is never replaced data or a copy.
     pub fn latest_backup(&self) -> Option<&BackupView> {
         self.backups.iter().find(|backup| !backup.is_replaced_data() && backup.copy.is_none())
@@ -730,6 +743,29 @@ pub struct InstanceView {
 }
 
 impl ApplicationView {
+    /// The instances of the current release.
+    pub fn current_instances(&self) -> impl Iterator<Item = &InstanceView> {
+        self.versions
+            .iter()
+            .filter(|version| version.is_current)
+            .flat_map(|version| &version.instance_types)
+            .flat_map(|instance_type| &instance_type.instances)
+    }
+
+    /// The bytes that the current instances, on one node or on all, have written to each path that is not kept.
+    pub fn unkept_sizes(&self, node: Option<NodeId>) -> BTreeMap<&str, u64> {
+        let instances = self.current_instances().filter(|instance| node.is_none_or(|node| node == instance.node));
+        let mut sizes: BTreeMap<&str, u64> = BTreeMap::new();
+        for files in instances.filter_map(|instance| instance.usage.as_ref()).flat_map(|usage| &usage.unkept) {
+            let path = std::path::Path::new(&files.path);
+            if !self.keep.iter().any(|kept| path.starts_with(kept.path())) {
+                let size = sizes.entry(&files.path).or_default();
+                *size = size.saturating_add(files.bytes);
+            }
+        }
+        sizes
+    }
+
     /// True for the current version, and for newer ones that are being deployed or failed to start. Without a current
     /// version, true for the newest. These are the versions whose logs people look for first.
     pub fn is_shown(&self, version: &VersionView) -> bool {

@@ -9,6 +9,9 @@ use crate::rights::UserRole;
 use crate::secret::Secret;
 use crate::time::{Span, Timestamp};
 
+/// The schedule of a cluster that gets a bucket and has no schedule yet.
+pub const DEFAULT_INTERVAL: Span = Span::seconds(24 * 3_600);
+
 /// Download a new backup.
 pub const DOWNLOAD: Endpoint<(), NoQuery, (), Octets> = Endpoint::get(
     "/v1/cluster/backup",

@@ -11,7 +11,7 @@ use crate::id::{ApplicationId, ApplicationName, InstanceTypeName, VersionNumber,
 use crate::manifest::overrides::Overrides;
 use crate::rights::UserRole;
 use crate::settings::VariableName;
-use crate::time::Span;
+use crate::time::{Span, Timestamp};
 
 /// Override keys of the manifest, or change the image.
 pub const SET: Endpoint<ApplicationId, NoQuery, Json<SetRequest>, Json<Defined>> = Endpoint::post(
@@ -66,6 +66,14 @@ pub const PUBLISH: Endpoint<ApplicationId, NoQuery, Json<PublishRequest>, Json<J
 .success_status(202)
 .role(UserRole::Developer)
 .with_dry_run();
+
+/// List the applications that can be brought back, newest first.
+pub const DELETED: Endpoint<WorkspaceStub, NoQuery, (), Json<Vec<DeletedView>>> = Endpoint::get(
+    "/v1/workspaces/{workspace}/deleted-applications",
+    "list the deleted applications",
+    "List the deleted applications of a workspace that can be brought back, newest first",
+)
+.linearizable();
 
 /// Bring back an application that was deleted within the last week, with its data.
 pub const UNDELETE: Endpoint<WorkspaceStub, NoQuery, Json<UndeleteRequest>, Json<JobStarted>> = Endpoint::post(
@@ -123,6 +131,17 @@ pub struct PublishRequest {
     /// `POST /v1/applications/{application}/copies` publishes without data.
     #[serde(default)]
     pub with_data: bool,
+}
+
+/// A deleted application that can be brought back.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct DeletedView {
+    /// The name that it had.
+    pub name: ApplicationName,
+    /// The ID that it had; omitted if it was deleted before format 8.
+    pub id: Option<ApplicationId>,
+    /// The time from which it can no longer be brought back.
+    pub expires: Timestamp,
 }
 
 /// A request to undo a deletion.

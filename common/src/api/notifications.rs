@@ -35,6 +35,12 @@ pub const TEST: Endpoint<ChannelId, NoQuery, (), ()> =
         .role(UserRole::Viewer)
         .in_any_scope();
 
+/// Show the mail server.
+pub const MAIL_SERVER: Endpoint<(), NoQuery, (), Json<Option<MailServerView>>> =
+    Endpoint::get("/v1/mail-server", "show the mail server", "Show the server that sends notifications by email")
+        .role(UserRole::Admin)
+        .linearizable();
+
 /// Set the server that sends all email.
 pub const SET_MAIL_SERVER: Endpoint<(), NoQuery, Json<MailServerRequest>, ()> =
     Endpoint::put("/v1/mail-server", "set the mail server", "Set the server that sends notifications by email")
@@ -144,6 +150,17 @@ pub struct ChannelView {
     pub failure: Option<String>,
 }
 
+/// The server that sends email, without its password.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct MailServerView {
+    /// `smtp://HOST[:PORT]` or `smtps://HOST[:PORT]`.
+    pub url: String,
+    /// The sender's address.
+    pub from: String,
+    /// The name to log in with.
+    pub user: Option<String>,
+}
+
 /// The request to set the mail server.
 #[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -155,7 +172,7 @@ pub struct MailServerRequest {
     pub from: String,
     /// The name to log in with.
     pub user: Option<String>,
-    /// The password for the mail server.
+    /// The password for the mail server. If it is omitted and `url` and `user` are unchanged, the stored one stays.
     pub password: Option<Secret>,
 }
 

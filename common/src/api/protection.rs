@@ -53,6 +53,12 @@ pub const RETURN: Endpoint<ApplicationId, NoQuery, Json<ReturnRequest>, Json<Job
 .success_status(202)
 .with_dry_run();
 
+/// List the approvers.
+pub const APPROVERS: Endpoint<(), NoQuery, (), Json<Approvers>> =
+    Endpoint::get("/v1/approvers", "list the approvers", "List the users who may approve the waiting requests")
+        .access(Access::Authenticated)
+        .linearizable();
+
 /// Replace the approvers.
 pub const SET_APPROVERS: Endpoint<(), NoQuery, Json<Approvers>, ()> =
     Endpoint::put("/v1/approvers", "change the approvers", "Replace the approvers of all protected applications")

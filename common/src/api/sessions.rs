@@ -29,6 +29,14 @@ pub const LOG_IN: Endpoint<(), NoQuery, Json<LogInRequest>, Json<SessionView>> =
         },
     ]);
 
+/// Show whom an invitation is for.
+pub const INVITED_USER: Endpoint<(), NoQuery, Json<InvitationQuestion>, Json<UserName>> = Endpoint::post(
+    "/v1/invitations/user",
+    "read the invitation",
+    "Show the name of the user whom an invitation is for",
+)
+.access(Access::Public);
+
 /// Log out: end the session of the token in the request.
 pub const LOG_OUT: Endpoint<(), NoQuery, (), ()> =
     Endpoint::delete("/v1/sessions/current", "log out", "Log out: end the session of the token in the request")
@@ -52,6 +60,14 @@ pub const WHOAMI: Endpoint<(), NoQuery, (), Json<WhoamiView>> = Endpoint::get(
     "Show who the token in the request belongs to, and what it allows",
 )
 .access(Access::Authenticated);
+
+/// A question about an invitation. It is a body, because addresses are logged.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct InvitationQuestion {
+    /// The secret in the invitation's link.
+    pub invitation: Secret,
+}
 
 /// A request to log in.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

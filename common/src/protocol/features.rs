@@ -82,5 +82,6 @@ features! {
         CronsThatLetSleep: "crons with `wake: false`",
         ManyDomains: "more than 200 domains",
         DomainTokens: "tokens that are limited to domains",
+        History: "the results of jobs and the arguments of commands in the audit log",
     ],
 }

@@ -10,12 +10,14 @@
 //! | with a URL or a connection string | the password in it |
 //! | with JSON, such as `PM_SERVICES` | the members whose names say that they are secrets, and passwords in URLs |
 
+mod command_line;
 mod recognition;
 
 use std::collections::BTreeSet;
 
 use serde_json::Value;
 
+pub use self::command_line::masked_command_line;
 pub(crate) use self::recognition::looks_like_secret;
 
 /// The minimum length of a string that is masked because of the variable's name.

@@ -109,7 +109,7 @@ impl Follower {
         let PacemakerContext { client, node, .. } = &self.context;
         let basis = self.newest.borrow().as_ref().and_then(|current| current.continuity.basis);
         // After any failure, and for a confirmation, the heart gets the whole assignment.
-        let query = WatchQuery { basis: basis.filter(|_| is_confirmed), ..WatchQuery::after(after) };
+        let query = WatchQuery { basis: if is_confirmed { basis } else { None }, ..WatchQuery::after(after) };
         let mut watch = std::pin::pin!(client.watch(&ASSIGNMENT, *node, query));
         loop {
             tokio::select! {

@@ -1,6 +1,7 @@
 //! The console, in the system's browser.
 
 mod endpoints;
+mod forms;
 mod operations;
 mod rehearsals;
 mod remedies;
@@ -29,7 +30,7 @@ use crate::repositories::{Forge, PASSWORD};
 use crate::support::http_client;
 
 /// How long a script may take. It runs a browser and several deployments in an unoptimized build, beside other tests.
-const TIMEOUT: Duration = Duration::from_secs(600);
+const TIMEOUT: Duration = Duration::from_secs(1_200);
 
 fn scripts_dir() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/it/console")
@@ -42,17 +43,24 @@ pub(crate) async fn run_script(script: &str, dev: &DevProcess, arguments: &[&str
 
 /// Runs a script in the browser. If it fails, it leaves its pictures in `directory`.
 async fn run_script_in(script: &str, directory: &Path, arguments: &[&str]) -> Result<()> {
-    let modules = need::PLAYWRIGHT.path();
-    let run = Command::new("node")
+    finish_script(script_command(script, directory, arguments)).await
+}
+
+fn script_command(script: &str, directory: &Path, arguments: &[&str]) -> Command {
+    let mut command = Command::new("node");
+    command
         .arg(scripts_dir().join(script).with_extension("mjs"))
-        .arg(modules)
+        .arg(need::PLAYWRIGHT.path())
         .arg(directory)
         .args(arguments)
         .env("FORGE_PASSWORD", PASSWORD)
         .stdin(Stdio::null())
-        .kill_on_drop(true)
-        .output();
-    let output = tokio::time::timeout(TIMEOUT, run).await??;
+        .kill_on_drop(true);
+    command
+}
+
+async fn finish_script(mut command: Command) -> Result<()> {
+    let output = tokio::time::timeout(TIMEOUT, command.output()).await??;
 
     let stderr = String::from_utf8_lossy(&output.stderr);
     ensure!(output.status.success(), "{stderr}");

@@ -24,13 +24,14 @@ function commandBody(form, button) {
 async function runCommand(form, button) {
   const body = commandBody(form, button);
   const outcome = form.querySelector(".outcome");
+  clearResult();
   const hasFile = form.querySelector("[type=file]") !== null;
   const status = element("p", { className: "state busy", role: "status", textContent: hasFile ? "Uploading and reading the file…" : "Working…" });
   for (const old of outcome.querySelectorAll(".trouble, .state")) old.remove();
   outcome.append(status);
   let failure = "The connection was lost. A deployment or restore that has begun continues.";
   try {
-    const answer = await fetch(form.getAttribute("action"), { method: "POST", body });
+    const answer = await post(form, form.getAttribute("action"), body);
     if (answer.headers.get("content-type") === "text/event-stream") {
       for await (const { go, show } of messagesOf(answer)) {
         if (go) return location.assign(go);
@@ -38,14 +39,13 @@ async function runCommand(form, button) {
         failure = null;
       }
     } else {
-      const page = new DOMParser().parseFromString(await answer.text(), "text/html");
-      failure = [...page.querySelectorAll("main h1, .detail")].map((one) => one.textContent).join(" ");
+      failure = refusalIn(await readPage(answer));
     }
   } catch (error) {
     if (!(error instanceof TypeError)) throw error;
   }
   status.remove();
-  if (failure !== null) outcome.prepend(element("p", { className: "trouble", role: "alert", textContent: failure }));
+  if (failure !== null) outcome.prepend(refusalMessage(failure));
   release(form);
   outcome.tabIndex = -1;
   outcome.focus({ preventScroll: true });

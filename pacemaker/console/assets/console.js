@@ -1,4 +1,5 @@
-// Keeps open pages up to date. Pages also work without this script, but then they show the state at which they were loaded.
+// The small helpers of all pages. `live.js` keeps them up to date, and `forms.js` sends their forms. Pages also work
+// without these scripts, but then they show the state at which they were loaded.
 "use strict";
 
 const LINES_KEPT = 5000;
@@ -92,63 +93,9 @@ function hideDismissed(within) {
   }
 }
 
-// Updates of parts that are in use; they are applied later.
-const later = new Map();
-let isPressed = false;
-addEventListener("pointerdown", () => { isPressed = true; });
-for (const end of ["pointerup", "pointercancel"]) {
-  // The click event follows the release of the button.
-  addEventListener(end, () => setTimeout(() => { isPressed = false; catchUp(); }, 100));
-}
-function isChanged(field) {
-  if (field.type === "checkbox") return field.checked !== field.defaultChecked;
-  if (!field.options) return field.value !== field.defaultValue;
-  const first = [...field.options].findIndex((option) => option.defaultSelected);
-  return field.selectedIndex !== Math.max(first, 0);
-}
-function isInUse(part) {
-  const active = document.activeElement;
-  return isPressed
-    // A closed dialog counts until its close event, which may still have to submit a form of this part.
-    || document.querySelector("dialog") !== null
-    || (part.contains(active) && active.matches("input, select, textarea"))
-    || part.querySelector(".menu[open]") !== null
-    || [...part.querySelectorAll("input, select, textarea")].some(isChanged);
-}
-function catchUp() {
-  const waiting = [...later.values()];
-  later.clear();
-  waiting.forEach(replace);
-}
-
-function replace(markup) {
-  const template = document.createElement("template");
-  template.innerHTML = markup;
-  const next = template.content.firstElementChild;
-  const old = next && document.getElementById(next.id);
-  if (!old) return;
-  later.delete(next.id);
-  if (isInUse(old)) {
-    later.set(next.id, markup);
-    return;
-  }
-  const active = document.activeElement;
-  const opened = [...old.querySelectorAll("details")].map((one) => one.open);
-  next.querySelectorAll("details").forEach((one, index) => { one.open = opened[index] ?? one.open; });
-  const focus = old.contains(active) ? [...old.querySelectorAll("a, button, summary")].indexOf(active) : -1;
-  tellTimes(next);
-  addCopyButtons(next);
-  hideDismissed(next);
-  moveOn(next);
-  old.replaceWith(next);
-  centerTabs(next);
-  if (focus >= 0) next.querySelectorAll("a, button, summary")[focus]?.focus({ preventScroll: true });
-  filter();
-}
-
 // Receives events. The connection is closed while the page is hidden, and reconnects automatically.
 function listen(url, events) {
-  const offline = document.getElementById("offline");
+  const showOffline = (isOffline) => { document.getElementById("offline").hidden = !isOffline; };
   let source = null;
   let last = "";
   const open = () => {
@@ -156,9 +103,9 @@ function listen(url, events) {
     const at = new URL(url, location.href);
     if (last) at.searchParams.set("from", last);
     source = new EventSource(at);
-    source.onopen = () => { offline.hidden = true; };
+    source.onopen = () => showOffline(false);
     source.onerror = () => {
-      offline.hidden = false;
+      showOffline(true);
       // The browser does not retry after an error status, but another pacemaker may answer.
       if (source && source.readyState === EventSource.CLOSED) {
         source = null;
@@ -242,84 +189,14 @@ function follow(log) {
   });
 }
 
-// Asks for confirmation, and shows the option that was selected in the form.
-function confirm(form, question) {
-  const chosen = form.querySelector("select")?.selectedOptions[0]?.textContent;
-  const button = form.querySelector("button");
-  const actions = element("form", { method: "dialog", className: "actions" });
-  actions.append(
-    element("button", { textContent: "Back", value: "no" }),
-    element("button", { textContent: button.ariaLabel ?? button.textContent, value: "yes", className: button.matches(".danger") ? "main danger" : "main" }),
-  );
-  const dialog = showDialog(element("p", { textContent: chosen ? `${question.value} (${chosen})` : question.value }), actions);
-  dialog.addEventListener("close", () => {
-    if (dialog.returnValue !== "yes") return;
-    // A disabled field is not sent, so the server does not ask again.
-    question.disabled = true;
-    form.requestSubmit();
-  });
-}
-
-// Sends a form without leaving the page, so that an error does not lose the input.
-async function send(form, button) {
-  const action = button?.getAttribute("formaction") ?? form.action;
-  const fields = new URLSearchParams(new FormData(form, button));
-  const page = new DOMParser();
-  let refusal = "Could not reach the cluster. Try again in a moment.";
-  let below = null;
-  for (const old of document.querySelectorAll(".refusal, .saved")) old.remove();
-  try {
-    const answer = await fetch(action, { method: "POST", body: fields });
-    if (answer.redirected) {
-      // A page that updates itself does not need to be loaded again.
-      const stays = answer.url === location.href && !form.closest("dialog") && document.querySelector("main[data-live]") !== null;
-      if (!stays) {
-        location.assign(answer.url);
-        return;
-      }
-      // A form that shows current values keeps the new ones, unless its part is about to be replaced.
-      const addsSomething = [...form.elements].some((one) => one.required && one.defaultValue === "");
-      if (addsSomething || form.closest(".part[id]")) form.reset();
-      release(form);
-      const saved = Object.assign(document.createElement("span"), { className: "state good saved", role: "status", textContent: "Saved" });
-      form.querySelector(":scope > .actions")?.append(saved);
-      // A part is not updated while one of its fields has the focus.
-      form.querySelector("input:focus")?.blur();
-      catchUp();
-      return;
-    }
-    const main = page.parseFromString(await answer.text(), "text/html").querySelector("main");
-    const review = main.querySelector("[data-review]");
-    if (review) {
-      form.closest("dialog")?.close();
-      release(form);
-      showDialog(...review.children).ariaLabel = "Review";
-      return;
-    } else if (answer.ok) {
-      // This page cannot be loaded again.
-      document.querySelector("main").replaceWith(main);
-      tellTimes(main);
-      addCopyButtons(main);
-      centerTabs(main);
-      scrollTo(0, 0);
-      return;
-    }
-    below = main.querySelector("[data-field]");
-    refusal = [...main.querySelectorAll("h1, .detail, li")].map((one) => one.textContent).join(" ");
-  } catch (error) {
-    if (!(error instanceof TypeError)) throw error;
-  }
-  release(form);
-  if (below) {
-    const field = form.elements[below.dataset.field];
-    field.closest("label").hidden = false;
-    field.closest("label").after(below);
-    field.focus();
-    return;
-  }
-  const why = Object.assign(document.createElement("p"), { className: "trouble refusal", textContent: refusal });
-  why.setAttribute("role", "alert");
-  (form.closest(".head, .entries, .rows") ?? form).before(why);
+// Names the user whom an invitation is for, also for password managers. Sending the form explains an invalid one.
+async function showInvitedUser(field) {
+  const body = new URLSearchParams({ invitation: field.value });
+  const answer = await fetch("/invitation/user", { method: "POST", body }).catch(() => null);
+  if (!answer?.ok) return;
+  const name = field.form.querySelector("[autocomplete=username]");
+  name.value = await answer.text();
+  name.closest("label").hidden = false;
 }
 
 // Shows a schedule in words while it is typed.
@@ -333,32 +210,7 @@ async function preview(output) {
   if (asked === query()) output.value = text;
 }
 
-function release(within) {
-  for (const field of within.querySelectorAll("button:disabled, [name=ask]:disabled")) field.disabled = false;
-}
-
-document.addEventListener("submit", (event) => {
-  const form = event.target;
-  if (form.method === "dialog") return;
-  form.closest(".menu")?.removeAttribute("open");
-  const question = form.querySelector("[name=ask]:enabled");
-  if (question) {
-    event.preventDefault();
-    confirm(form, question);
-    return;
-  }
-  // A download does not leave the page.
-  if ("stays" in form.dataset) return;
-  if (form.method === "post" && form.closest("main") && (!form.closest(".entrance") || "inPlace" in form.dataset)) {
-    event.preventDefault();
-    ("command" in form.dataset ? runCommand : send)(form, event.submitter);
-  }
-  // Prevents a second submission. This happens later because disabled buttons are not sent.
-  setTimeout(() => { for (const button of form.querySelectorAll("button")) button.disabled = true; });
-});
 addEventListener("resize", () => centerTabs(document));
-addEventListener("pageshow", () => release(document));
-document.addEventListener("focusout", () => setTimeout(catchUp));
 document.addEventListener("input", (event) => { if (event.target.matches("[data-filter]")) filter(); });
 document.addEventListener("input", (event) => {
   const output = event.target.form?.querySelector("[data-preview]");
@@ -404,9 +256,7 @@ if (invitation && location.hash.length > 1) {
   invitation.closest("label").hidden = true;
   history.replaceState(null, "", location.pathname);
 }
-if (document.querySelector("main[data-live]")) {
-  listen(location.pathname + location.search, { part: replace });
-}
+if (invitation?.value) showInvitedUser(invitation);
 for (const log of document.querySelectorAll(".log-frame .log")) showLog(log);
 for (const field of document.querySelectorAll(".search [name=until]")) convertUntil(field);
 for (const log of document.querySelectorAll("[data-follow]")) follow(log);

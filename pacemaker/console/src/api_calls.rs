@@ -19,7 +19,7 @@ use common::api::{
     Endpoint, Form, Json, LOG_END, LOG_OFFSET, Names, NoQuery, Problem, ProblemCode, STALE, Text, Watch, WatchQuery,
 };
 use common::digest::Digest;
-use common::id::ApplicationId;
+use common::id::{ApplicationId, Generation};
 use futures_util::TryStreamExt as _;
 use http::header::{
     ACCEPT, AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE, COOKIE, HeaderMap, HeaderValue, TRANSFER_ENCODING, UPGRADE,
@@ -214,6 +214,11 @@ impl Visitor {
     /// False if no leader answers, so that the page may show old data.
     pub(crate) fn has_leader(&self) -> bool {
         !self.has_seen_stale.load(Ordering::Relaxed) && (self.console.has_leader)()
+    }
+
+    /// The position in the log that this pacemaker has reached. Later reads show all changes up to it.
+    pub(crate) fn position(&self) -> Generation {
+        *self.console.changes.borrow()
     }
 
     /// True for requests that refresh an open page.

@@ -28,6 +28,8 @@ pub(crate) static SCRIPT: Asset = Asset {
     content_type: "text/javascript; charset=utf-8",
     text: concat!(
         include_str!("../assets/console.js"),
+        include_str!("../assets/live.js"),
+        include_str!("../assets/forms.js"),
         include_str!("../assets/commands.js"),
         include_str!("../assets/terminal.js")
     ),

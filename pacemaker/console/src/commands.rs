@@ -30,7 +30,7 @@ use tokio::sync::mpsc;
 use crate::api_calls::{PageResult, Refusal, Visitor};
 use crate::fields::invalid;
 use crate::output::{cause, tail};
-use crate::page::{advice, live, read_fields, sentence};
+use crate::page::{live, read_fields, sentence};
 
 /// The most bytes in the fields of a form, which may include a compose file.
 const FIELDS_MAX_BYTES: usize = 2 << 20;
@@ -69,6 +69,13 @@ impl Step {
     /// Adds the arguments that are not options, after which no option can follow.
     pub(crate) fn operands(mut self, operands: &[&str]) -> Self {
         self.arguments.extend(["--"].iter().chain(operands).map(|word| (*word).to_owned()));
+        self
+    }
+
+    /// Makes `pm` print its result and its error as JSON.
+    fn with_json(mut self) -> Self {
+        let options_end = self.arguments.iter().position(|word| word == "--");
+        self.arguments.insert(options_end.unwrap_or(self.arguments.len()), "--format=json".to_owned());
         self
     }
 
@@ -165,7 +172,7 @@ impl ToHtml for CommandFailure {
     fn append_html_to(&self, output: &mut Output) {
         output.push(html! {
             section .trouble role="alert" {
-                h2 { (advice(&self.why, None)) }
+                h2 { (sentence(&self.why)) }
                 (cause(&self.output))
                 @if !self.faults.is_empty() {
                     ul {
@@ -174,7 +181,7 @@ impl ToHtml for CommandFailure {
                         }
                     }
                 }
-                @if let Some(next) = &self.next { p { (advice(next, None)) } }
+                @if let Some(next) = &self.next { p { (sentence(next)) } }
                 (tail(&self.output))
             }
         });
@@ -232,19 +239,11 @@ impl Visitor {
     /// Like [`Self::ask_pm`], but also returns the notes that a successful command has printed for its user.
     pub(crate) async fn ask_pm_with_notes<T: DeserializeOwned + Default>(
         &self,
-        mut step: Step,
+        step: Step,
     ) -> CommandResult<(T, Vec<String>)> {
-        #[derive(Deserialize)]
-        struct PrintedError {
-            error: CommandFailure,
-        }
-
-        let options_end = step.arguments.iter().position(|word| word == "--");
-        step.arguments.insert(options_end.unwrap_or(step.arguments.len()), "--format=json".to_owned());
-
         let (sender, printed) = std::sync::mpsc::channel();
         let mut printed_bytes = 0;
-        let frames = self.run_pm(step).await?.inspect_ok(move |(kind, content)| {
+        let frames = self.run_pm(step.with_json()).await?.inspect_ok(move |(kind, content)| {
             if matches!(kind, FrameKind::Errors) && printed_bytes < ERRORS_MAX_BYTES {
                 printed_bytes += content.len();
                 // This cannot fail, because the receiver outlives the frames.
@@ -252,11 +251,7 @@ impl Visitor {
             }
         });
 
-        let output = collect(frames.boxed()).await.map_err(|refusal| {
-            let last_line = refusal.0.detail.lines().last().unwrap_or_default();
-            serde_json::from_str::<PrintedError>(last_line)
-                .map_or_else(|_| refusal.into(), |printed| Box::new(printed.error))
-        })?;
+        let output = collect(frames.boxed()).await.map_err(printed_failure)?;
 
         // Some verbs have no result.
         let result = serde_json::Deserializer::from_slice(&output).into_iter().next().transpose();
@@ -268,6 +263,11 @@ impl Visitor {
         Ok((result.unwrap_or_default(), notes))
     }
 
+    /// Runs `pm` to its end, and returns the file that it prints.
+    pub(crate) async fn read_from_pm(&self, step: Step) -> CommandResult<Vec<u8>> {
+        collect(self.run_pm(step.with_json()).await?).await.map_err(printed_failure)
+    }
+
     /// Starts a command in an application. `input` consists of frames.
     pub(crate) async fn run_in(
         &self,
@@ -277,6 +277,25 @@ impl Visitor {
     ) -> PageResult<FrameStream> {
         self.stream(&RUN, &id, request_body(&json!(request), input)).await.map(frames_of)
     }
+}
+
+/// The error that `pm` has printed as its last line. The lines before it are from the programs that `pm` has run.
+fn printed_failure(refusal: Refusal) -> Box<CommandFailure> {
+    #[derive(Deserialize)]
+    struct PrintedError {
+        error: CommandFailure,
+    }
+
+    let printed = &refusal.0.detail;
+    let (earlier_lines, last_line) = printed.rsplit_once('\n').unwrap_or(("", printed));
+    let Ok(PrintedError { mut error }) = serde_json::from_str(last_line) else {
+        return refusal.into();
+    };
+
+    if error.output.is_empty() && error.job.is_none() {
+        earlier_lines.clone_into(&mut error.output);
+    }
+    Box::new(error)
 }
 
 /// All of a command's standard input as frames. An error must not look like the end of the input, so it ends the

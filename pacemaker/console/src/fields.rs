@@ -189,6 +189,12 @@ pub(crate) fn parse<T: FromStr<Err: Display>>(text: &str) -> PageResult<T> {
     text.trim().parse().map_err(|error| invalid(format!("`{:.80}`: {error}", text.trim())))
 }
 
+/// Reads a whole number as it was typed.
+pub(crate) fn parse_number<T: FromStr>(text: &str) -> PageResult<T> {
+    let text = text.trim();
+    text.parse().map_err(|_| invalid(format!("`{text:.80}` is not a whole number of a usable size: type only digits")))
+}
+
 /// Reads values that are separated by commas or spaces.
 pub(crate) fn parse_all<T: FromStr<Err: Display>>(text: &str) -> PageResult<Vec<T>> {
     text.replace(',', " ").split_whitespace().map(parse).collect()

@@ -63,6 +63,8 @@ pub(crate) struct Filter {
     pub(crate) show: String,
     /// The time at which the lines end; empty to follow new lines.
     pub(crate) until: String,
+    /// The number of lines at the end of the last millisecond before `until` that a later page has shown.
+    pub(crate) shown: usize,
     /// The time of a linked line, to show the lines around it.
     pub(crate) at: String,
     /// The ID of a request, to show the lines around it.

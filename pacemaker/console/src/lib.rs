@@ -82,6 +82,7 @@ common::debug_fields!(Console);
 pub fn routes(console: Console) -> Router {
     let console = Arc::new(console);
     pages::routes()
+        .layer(from_fn_with_state(Arc::clone(&console), page::freshness::refuse_outdated))
         .merge(assets::routes())
         .layer(from_fn_with_state(Arc::clone(&console), guard::check_request))
         .layer(CompressionLayer::new())

@@ -1,10 +1,12 @@
 //! The frame of all pages, and how they are served. `live` keeps them up to date, and `form` processes their forms.
 
 mod form;
+pub(crate) mod freshness;
 pub(crate) mod live;
 pub(crate) mod review;
 mod text;
 
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::sync::Arc;
 
 use axum::extract::{FromRequestParts, Path, Query};
@@ -12,6 +14,7 @@ use axum::response::{self, IntoResponse, Redirect, Response};
 use axum::routing::{MethodRouter, get};
 use common::api::Problem;
 use common::api::account::SECOND_FACTOR_REQUIRED;
+use common::id::Generation;
 use common::rights::UserRole;
 use futures_util::future::BoxFuture;
 use http::header::HeaderMap;
@@ -20,7 +23,7 @@ use maud::{DOCTYPE, Html, html};
 use serde::de::DeserializeOwned;
 
 pub(crate) use self::form::{FormResponse, confirmation, form, read_fields, read_form, redirect, referer_path};
-pub(crate) use self::text::{Control, advice, control_in, field_error, folded, sentence};
+pub(crate) use self::text::{field_error, folded, sentence};
 use crate::api_calls::{PageResult, Refusal, Visitor};
 use crate::rights::Rights;
 use crate::{Console, assets};
@@ -33,14 +36,18 @@ pub(crate) struct Page {
     /// The page and section of the manual that explain this page.
     manual: &'static str,
     pub(crate) parts: Vec<Part>,
+    /// True if it is updated while it is open.
+    is_live: bool,
+    /// The position in the audit log up to which it shows all changes.
+    seen: Generation,
 }
 
 /// A part of a page.
 #[derive(Debug)]
 pub(crate) struct Part {
-    /// Parts with a name are sent again when they change; parts with input fields have none.
-    pub(crate) name: Option<&'static str>,
-    pub(crate) markup: Html,
+    /// Parts with an ID are replaced when they change.
+    pub(crate) id: Option<String>,
+    markup: Html,
 }
 
 /// The item of the main menu that a page belongs to.
@@ -102,7 +109,14 @@ fn visible_sections(rights: &Rights) -> impl Iterator<Item = (Section, &'static 
 
 impl Page {
     pub(crate) fn new(section: Section, title: impl Into<String>) -> Self {
-        Self { title: title.into(), section, manual: section.manual(), parts: Vec::new() }
+        Self {
+            title: title.into(),
+            section,
+            manual: section.manual(),
+            parts: Vec::new(),
+            is_live: false,
+            seen: Generation(0),
+        }
     }
 
     /// Sets where the link to the manual leads: a file of `docs/`, with or without a section.
@@ -110,26 +124,27 @@ impl Page {
         Self { manual, ..self }
     }
 
-    /// Adds a part that does not change while the page is open.
+    /// Adds a part that is never replaced, such as a log or a terminal.
     pub(crate) fn fixed(mut self, markup: Html) -> Self {
-        self.parts.push(Part { name: None, markup });
+        self.parts.push(Part { id: None, markup });
         self
     }
 
-    /// Adds a part that is kept up to date. Its name must be unique on the page.
-    pub(crate) fn live(mut self, name: &'static str, markup: Html) -> Self {
-        let name = Some(name);
-        self.parts.push(Part { name, markup });
+    /// Adds a part that is updated after each form, and together with the [live](Self::live) parts.
+    pub(crate) fn part(mut self, markup: Html) -> Self {
+        let id = Some(format!("part-{}", self.parts.len()));
+        self.parts.push(Part { id, markup });
         self
     }
 
-    fn is_live(&self) -> bool {
-        self.parts.iter().any(|part| part.name.is_some())
+    /// Adds a part that makes the page follow the cluster while it is open. Its ID must be unique on the page.
+    pub(crate) fn live(mut self, id: &str, markup: Html) -> Self {
+        self.parts.push(Part { id: Some(id.to_owned()), markup });
+        Self { is_live: true, ..self }
     }
 
     /// Adds a notice at the top while the cluster has no leader.
     pub(crate) fn leader_notice(mut self, has_leader: bool) -> Self {
-        let name = self.is_live().then_some("leader");
         let markup = html! {
             @if !has_leader {
                 p .note { "The cluster has no leader right now. This is the last known state. \
@@ -137,16 +152,16 @@ impl Page {
             }
         };
 
-        self.parts.insert(0, Part { name, markup });
+        self.parts.insert(0, Part { id: Some("leader".to_owned()), markup });
         self
     }
 
     /// Turns off updates, for a page that cannot be loaded again, or that runs a command to load.
     pub(crate) fn without_updates(mut self) -> Self {
         for part in &mut self.parts {
-            part.name = None;
+            part.id = None;
         }
-        self
+        Self { is_live: false, ..self }
     }
 
     fn render(&self, rights: Option<&Rights>) -> Html {
@@ -181,7 +196,7 @@ impl Page {
                             }
                         }
                     }
-                    main #main data-live[self.is_live()] {
+                    main #main data-live[self.is_live] data-seen=(self.seen) {
                         p #offline role="status" hidden { "Connection lost. Reconnecting…" }
                         @for part in &self.parts { (part.render()) }
                     }
@@ -194,10 +209,14 @@ impl Page {
 impl Part {
     /// The part, as it is in the page and in update events.
     pub(crate) fn render(&self) -> Html {
-        match self.name {
-            Some(name) => html! { div .part #(name) { (self.markup) } },
-            None => html! { div .part { (self.markup) } },
-        }
+        html! { div .part id=[&self.id] data-hash=(self.hash()) { (self.markup) } }
+    }
+
+    /// A number that changes with the markup.
+    pub(crate) fn hash(&self) -> u64 {
+        let mut hasher = DefaultHasher::new();
+        self.markup.clone().into_string().hash(&mut hasher);
+        hasher.finish()
     }
 }
 
@@ -235,11 +254,12 @@ async fn answer_page(visitor: Visitor, uri: Uri, headers: HeaderMap, build: Page
         return live::respond(visitor, build);
     }
 
+    let seen = visitor.position();
     let (rights, page) = tokio::join!(visitor.rights(), build(visitor.clone()));
     let rights = rights.ok();
     match page {
         Ok(page) => {
-            let page = page.leader_notice(visitor.has_leader());
+            let page = Page { seen, ..page }.leader_notice(visitor.has_leader());
             response::Html(page.render(rights.as_ref()).into_string()).into_response()
         }
         Err(refusal) => refuse(&refusal, rights.as_ref(), &path_of(&uri), None),
@@ -304,7 +324,7 @@ fn explain(refusal: &Refusal, rights: Option<&Rights>, back_url: Option<&str>) -
     let Problem { status, title, detail, faults, .. } = &refusal.0;
     let markup = html! {
         h1 { (title) }
-        p .detail { (advice(detail, None)) }
+        p .detail { (sentence(detail)) }
         @if !faults.is_empty() {
             ul { @for fault in faults { li { "Line " (fault.line) ": " (fault.message) } } }
         }

@@ -2,6 +2,7 @@
 
 use common::api::ApplicationView;
 use common::api::application_problems::{ApplicationProblem, RemedyAction};
+use common::diagnosis::variables_to_set;
 use common::rights::UserRole;
 use maud::{Html, html};
 
@@ -39,6 +40,11 @@ pub(crate) fn buttons(problem: &ApplicationProblem, view: &ApplicationView, righ
         div .actions {
             @for remedy in &problem.remedies {
                 @if is_allowed(&remedy.action) { (button(&remedy.action, &application_path)) }
+            }
+            @if rights.in_application(UserRole::Developer, view) {
+                @for name in variables_to_set(&problem.output) {
+                    (link(&format!("{application_path}/variables?name={name}"), &format!("Set the variable {name}")))
+                }
             }
         }
     }

@@ -55,10 +55,15 @@ impl Rights {
 
     /// True if the visitor has at least `role` for the application.
     pub(crate) fn in_application(&self, role: UserRole, view: &ApplicationView) -> bool {
-        self.in_workspace(role, &view.workspace)
+        self.in_scope(role, &view.workspace, Some(&view.name))
+    }
+
+    /// True if the visitor has at least `role` in a workspace, or for its application with this name.
+    pub(crate) fn in_scope(&self, role: UserRole, workspace: &WorkspaceStub, application: Option<&str>) -> bool {
+        self.in_workspace(role, workspace)
             || self.0.roles.iter().any(|grant| {
-                grant.workspace.as_ref() == Some(&view.workspace)
-                    && grant.application.as_deref() == Some(view.name.as_str())
+                grant.workspace.as_ref() == Some(workspace)
+                    && grant.application.as_deref() == application
                     && grant.role >= role
             })
     }

@@ -12,6 +12,7 @@ use common::job::{JobKind, JobState};
 use common::routing_table::Route;
 
 use crate::data::backups::buckets;
+use crate::jobs::retention::JobGroup;
 use crate::limits::{JOBS_PER_APPLICATION_MAX, ONCE_KEYS_MAX, VERSIONS_PER_APPLICATION_MAX};
 use crate::packages::stored::referenced_packages;
 use crate::records::applications::Application;
@@ -306,7 +307,10 @@ fn limit_violations(state: &State) -> Vec<String> {
         let jobs = state.jobs.values().map(|record| &record.job).filter(|job| job.application == application.id);
         // Jobs are pruned when a job begins, and several may have ended since.
         let last_pruned = jobs.clone().next_back().map(|job| job.created);
-        if jobs.filter(|job| job.state.is_final() && job.finished < last_pruned).count() > JOBS_PER_APPLICATION_MAX {
+        let prunable = jobs.filter(|job| job.state.is_final() && job.finished < last_pruned);
+        let mut groups = Vec::from_iter(prunable.map(|job| JobGroup::of(state, job)));
+        groups.sort_unstable();
+        if groups.chunk_by(JobGroup::eq).any(|group| group.len() > JOBS_PER_APPLICATION_MAX) {
             violations.push(format!("application {} keeps too many jobs", application.id));
         }
     }

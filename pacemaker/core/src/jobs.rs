@@ -14,6 +14,7 @@
 pub mod build;
 pub(crate) mod failure;
 pub mod lifecycle;
+pub(crate) mod retention;
 pub mod run;
 pub(crate) mod sequences;
 pub mod story;

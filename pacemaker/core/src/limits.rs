@@ -29,8 +29,12 @@ pub const DNS_ZONES_MAX: usize = 200;
 pub const OLD_HOSTNAMES_MAX: usize = 3;
 /// Backups of the cluster in the bucket. They share their packages.
 pub const CLUSTER_BACKUPS_KEPT: usize = 7;
-/// Entries in the audit log: several months of a small company.
-pub const CHANGES_MAX: usize = 5_000;
+/// Entries in the audit log: a year of a company that makes 130 changes a day.
+pub const CHANGES_MAX: usize = 50_000;
+/// The newest entries in the audit log, which are kept at any age. It was the limit before protocol version 8.
+pub const CHANGES_MIN: usize = 5_000;
+/// The longest command line in the audit log: enough for a query, and too short for a pasted script.
+pub const COMMAND_LINE_MAX_BYTES: usize = 500;
 /// Removed nodes that may come back with their data: more than a cluster loses before someone looks at them.
 pub const REMOVED_NODES_KEPT: usize = 100;
 /// Join tokens, including used ones: one for each machine of a large delivery.
@@ -56,7 +60,8 @@ pub const PACKAGE_GRACE: Span = Span::seconds(60 * 60);
 /// Deleted applications that a node is told about, so that it deletes their logs and files. If more were deleted while
 /// a node was away, it deletes the other logs when they are old, and keeps the files.
 pub const DELETED_APPLICATIONS_MAX: usize = 100;
-/// Finished jobs that are kept per application: as many as a person scrolls through.
+/// Finished jobs of each group, such as deployments or commands, that are kept per application: as many as a person
+/// scrolls through.
 pub const JOBS_PER_APPLICATION_MAX: usize = 50;
 /// One-off commands of an application that run at the same time. Each costs as much as an instance.
 pub const RUNS_PER_APPLICATION_MAX: usize = 20;

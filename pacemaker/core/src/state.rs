@@ -168,7 +168,7 @@ pub struct State {
     pub(crate) usage: Shared<UsageLedger>,
     /// The audit log, newest last.
     #[serde(default, skip_serializing_if = "VecDeque::is_empty")]
-    pub(crate) changes: VecDeque<Change>,
+    pub(crate) changes: VecDeque<Shared<Change>>,
     /// The outcomes of commands with an idempotency key.
     pub(crate) once: BTreeMap<String, OnceRecord>,
     /// The idempotency keys in the order of their arrival, by log index.

@@ -101,8 +101,8 @@ fn can_let_sleep(
     server: SleepingDatabase,
 ) -> bool {
     let archive = copies::backups_of(state, *application, service).map(|backups| &backups.archive);
-    let archived_until =
-        archive.and_then(|archive| archive.chains.last().filter(|_| archive.head.is_some())).map(Chain::until);
+    let open_archive = archive.filter(|archive| archive.head.is_some());
+    let archived_until = open_archive.and_then(|archive| archive.chains.last()).map(Chain::until);
     match goal {
         ArchiveGoal::Archive => server.is_archived && protection::newest_point(state, *application) <= archived_until,
         ArchiveGoal::Release => archived_until.is_none(),

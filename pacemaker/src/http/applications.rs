@@ -256,10 +256,35 @@ async fn restart(api: Arc<Api>, call: Call<ApplicationId>) -> ApiResult<JobStart
 }
 
 async fn scale(api: Arc<Api>, call: Call<ApplicationId, NoQuery, ScaleRequest>) -> ApiResult<ApplicationView> {
+    api.catch_up().await;
+    api.read(|state| check_scaling_range(state, call.path, &call.body))?;
+
     let command =
         call.key.attach_to(Command::Scale(Scale { application: call.path, quantities: call.body.quantities }));
     propose_checked(&api, command).await?;
     find_view(&api, &call.caller, call.path)
+}
+
+/// Refuses a quantity that automatic scaling would undo at once. It leaves a type at 0.
+fn check_scaling_range(state: &State, id: ApplicationId, request: &ScaleRequest) -> ApiResult<()> {
+    let version = state.applications().get(&id).and_then(|application| application.current_version());
+    for (name, quantity) in &request.quantities {
+        let Some(scale) = version.and_then(|version| version.instance_type(name)?.scale.as_ref()) else { continue };
+        if *quantity == 0 || (scale.min..=scale.max).contains(quantity) {
+            continue;
+        }
+
+        let key = if *quantity < scale.min { "min" } else { "max" };
+        let detail = format!(
+            "`{name}` scales automatically between {} and {} instances, which would undo this. \
+             `pm set {} scale.{key}={quantity} --type {name}` changes that range.",
+            scale.min,
+            scale.max,
+            state.application_argument(id),
+        );
+        return Err(Failure::conflict("scaled_automatically", "The application was not scaled.", detail));
+    }
+    Ok(())
 }
 
 async fn purge_assets(api: Arc<Api>, call: Call<ApplicationId>) -> ApiResult<()> {

@@ -17,6 +17,6 @@ pub(crate) fn endpoints() -> Vec<Route> {
 async fn list(api: Arc<Api>, call: Call<(), ChangeFilter>) -> ApiResult<Vec<ChangeView>> {
     let limit = list_length(call.query.limit);
     Ok(api.read(|state| {
-        changes::changes(state, call.query, limit, |state, role, scope| call.caller.has_role(state, role, scope))
+        changes::changes(state, &call.query, limit, |state, role, scope| call.caller.has_role(state, role, scope))
     }))
 }

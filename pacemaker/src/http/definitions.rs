@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use common::api::applications::Observation;
 use common::api::definitions::{
-    CodeRollback, Defined, PUBLISH, PublishRequest, ROLL_BACK_CODE, SET, START, STOP, SetRequest, UNDELETE,
-    UndeleteRequest, VALUES,
+    CodeRollback, DELETED, Defined, DeletedView, PUBLISH, PublishRequest, ROLL_BACK_CODE, SET, START, STOP, SetRequest,
+    UNDELETE, UndeleteRequest, VALUES,
 };
 use common::api::{JobStarted, NoQuery};
 use common::application::keep::KeptPath;
@@ -40,6 +40,7 @@ pub(crate) fn endpoints() -> Vec<Route> {
         typed_route(&STOP, stop),
         typed_route(&START, start),
         typed_route(&PUBLISH, publish),
+        typed_route(&DELETED, list_deleted),
         typed_route(&UNDELETE, undelete),
     ]
 }
@@ -279,6 +280,18 @@ fn data_not_requested() -> Failure {
          `/v1/applications/ID/copies` instead, or add `--code-only` to the command. To replace the data, set \
          `with_data` to true, or add `--with-data`.",
     )
+}
+
+async fn list_deleted(api: Arc<Api>, call: Call<WorkspaceStub>) -> ApiResult<Vec<DeletedView>> {
+    let now = api.replica.now();
+    Ok(api.read(|state| {
+        let workspace = state.workspace_by_stub(&call.path).map(|workspace| workspace.id);
+        let newest_first = state.deleted_applications().iter().rev();
+        newest_first
+            .filter(|deleted| Some(deleted.workspace) == workspace && now < deleted.expires)
+            .map(|deleted| DeletedView { name: deleted.name.clone(), id: deleted.id, expires: deleted.expires })
+            .collect()
+    }))
 }
 
 async fn undelete(api: Arc<Api>, call: Call<WorkspaceStub, NoQuery, UndeleteRequest>) -> ApiResult<JobStarted> {

@@ -273,8 +273,11 @@ where
     let Path(path) = Path::from_request_parts(&mut parts, &()).await?;
     let Query(query) = Query::from_request_parts(&mut parts, &()).await?;
     let caller = Caller::from_request_parts(&mut parts, &()).await?;
-    let key =
-        if takes_key { IdempotencyKey::from_request_parts(&mut parts, &()).await? } else { IdempotencyKey::default() };
+    let key = if takes_key {
+        IdempotencyKey::from_request_parts(&mut parts, &()).await?
+    } else {
+        IdempotencyKey::of_user(&parts)
+    };
     let sender = parts.extensions.get().copied().unwrap_or_default();
     let headers = parts.headers.clone();
     let is_local_read = parts.extensions.get::<LocalRead>().is_some();

@@ -162,6 +162,12 @@ pub(crate) struct IdempotencyKey {
 }
 
 impl IdempotencyKey {
+    /// For an endpoint that takes no key. A user's change still needs its author, or the audit log would lack it.
+    pub(crate) fn of_user(parts: &Parts) -> Self {
+        let user = parts.extensions.get::<Caller>().filter(|caller| caller.user().is_some());
+        Self { author: user.and_then(Caller::author), ..Self::default() }
+    }
+
     /// The key as the client gave it.
     pub(crate) fn text(&self) -> Option<&str> {
         self.client_key.as_deref()

@@ -1,6 +1,6 @@
 //! Searches in the logs of an application.
 
-mod masking;
+pub(super) mod masking;
 
 use std::sync::Arc;
 

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use common::api::NoQuery;
 use common::api::notifications::{
-    ADD, ChannelKind, ChannelScope, ChannelView, HEARTBEAT, HeartbeatRequest, HeartbeatView, LIST, MailServerRequest,
-    NewChannel, Notification, REMOVE, SET_HEARTBEAT, SET_MAIL_SERVER, TEST,
+    ADD, ChannelKind, ChannelScope, ChannelView, HEARTBEAT, HeartbeatRequest, HeartbeatView, LIST, MAIL_SERVER,
+    MailServerRequest, MailServerView, NewChannel, Notification, REMOVE, SET_HEARTBEAT, SET_MAIL_SERVER, TEST,
 };
 use common::id::ChannelId;
 use common::rights::UserRole;
@@ -35,6 +35,7 @@ pub(crate) fn endpoints() -> Vec<Route> {
         typed_route(&TEST, test),
         typed_route(&HEARTBEAT, heartbeat),
         typed_route(&SET_HEARTBEAT, set_heartbeat),
+        typed_route(&MAIL_SERVER, mail_server),
         typed_route(&SET_MAIL_SERVER, set_mail_server),
     ]
 }
@@ -154,17 +155,19 @@ async fn test(api: Arc<Api>, call: Call<ChannelId>) -> ApiResult<()> {
         },
     };
 
-    api.sender()
-        .send(&channel.subscription, &delivery, TEST_TIMEOUT)
-        .await
-        .map_err(|reason| delivery_failure(&channel.subscription.receiver, &reason))?;
+    let result = api.sender().send(&channel.subscription, &delivery, TEST_TIMEOUT).await;
 
-    // The channel works again, so its recorded failure is cleared.
-    if channel.failure.is_some() {
-        let record = RecordDelivery { channel: call.path, done: None, failure: None };
-        api.propose(Command::RecordDelivery(record)).await?;
+    // The list of channels shows the result of the newest attempt.
+    let failure = result.clone().err();
+    if failure != channel.failure {
+        api.propose(Command::RecordDelivery(RecordDelivery { channel: call.path, done: None, failure })).await?;
     }
-    Ok(())
+    result.map_err(|reason| delivery_failure(&channel.subscription.receiver, &reason))
+}
+
+async fn mail_server(api: Arc<Api>, _: Call) -> ApiResult<Option<MailServerView>> {
+    let server = api.read(|state| state.notifications().mail_server.clone());
+    Ok(server.map(|MailServer { url, from, login }| MailServerView { url, from, user: login.map(|(user, _)| user) }))
 }
 
 async fn set_mail_server(api: Arc<Api>, call: Call<(), NoQuery, MailServerRequest>) -> ApiResult<()> {
@@ -173,12 +176,19 @@ async fn set_mail_server(api: Arc<Api>, call: Call<(), NoQuery, MailServerReques
     };
 
     let MailServerRequest { url, from, user, password } = call.body;
-    if user.is_some() != password.is_some() {
-        return Err(invalid("a name and a password belong together"));
-    }
+    let login = match (user, password) {
+        (None, None) => None,
+        (Some(user), Some(password)) => Some((user, api.context.sealer.seal(MAIL_PASSWORD, password.reveal()))),
+        (Some(user), None) => {
+            // The stored password must never reach another server.
+            let stored = api.read(|state| state.notifications().mail_server.clone()).filter(|stored| stored.url == url);
+            let login = stored.and_then(|stored| stored.login).filter(|(stored_user, _)| *stored_user == user);
+            Some(login.ok_or_else(|| invalid("a new name or server needs the password"))?)
+        }
+        (None, Some(_)) => return Err(invalid("a password needs a name")),
+    };
 
-    let password = password.map(|password| api.context.sealer.seal(MAIL_PASSWORD, password.reveal()));
-    let server = MailServer { url, from, login: user.zip(password) };
+    let server = MailServer { url, from, login };
     check_mail_server(&server).map_err(|reason| invalid(&reason))?;
     api.propose(call.key.attach_to(Command::SetMailServer(SetMailServer(server)))).await.map(drop)
 }

@@ -12,7 +12,7 @@ mod unkept;
 use std::sync::Arc;
 
 use common::api::protection::{
-    APPROVE, ApprovalView, Approvers, BEGIN, END, ProtectionView, REJECT, REQUESTS, RETURN, ReturnRequest,
+    APPROVE, APPROVERS, ApprovalView, Approvers, BEGIN, END, ProtectionView, REJECT, REQUESTS, RETURN, ReturnRequest,
     SET_APPROVERS, VIEW,
 };
 use common::api::sessions::LogInRequest;
@@ -38,11 +38,20 @@ pub(crate) fn endpoints() -> Vec<Route> {
         typed_route(&BEGIN, begin),
         typed_route(&END, end),
         typed_route(&RETURN, return_to_point),
+        typed_route(&APPROVERS, list_approvers),
         typed_route(&SET_APPROVERS, set_approvers),
         typed_route(&REQUESTS, async |api, call: Call| Ok(visible_requests(&api, &call.caller))),
         typed_route(&APPROVE, approve),
         typed_route(&REJECT, reject),
     ]
+}
+
+/// Only a caller who can see a request learns who may approve it.
+async fn list_approvers(api: Arc<Api>, call: Call) -> ApiResult<Approvers> {
+    if visible_requests(&api, &call.caller).is_empty() {
+        return Ok(Approvers::default());
+    }
+    Ok(Approvers { approvers: api.read(|state| state.approvals().approvers.clone()) })
 }
 
 async fn view(api: Arc<Api>, call: Call<ApplicationId>) -> ApiResult<ProtectionView> {

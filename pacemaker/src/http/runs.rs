@@ -14,15 +14,19 @@ use common::frames::{FrameKind, Frames};
 use common::id::{ApplicationId, InstanceId, NodeId, ServiceName};
 use common::launch::quoted;
 use common::manifest::service::database;
+use common::protocol::Feature;
 use common::secret::Secret;
+use common::secret::masked_command_line;
 use futures_util::{StreamExt as _, stream};
 use http::StatusCode;
 use http::header::AUTHORIZATION;
 use pacemaker_core::command::{self, AbortJob, Command};
+use pacemaker_core::limits::COMMAND_LINE_MAX_BYTES;
 use pacemaker_core::lookups::service_kinds;
 use pacemaker_core::records::applications::VersionTarget;
 use pacemaker_core::records::services::ServiceReference;
 use pacemaker_core::records::settings::Sealed;
+use pacemaker_core::text::truncate;
 use pacemaker_views::instances::one_off::ClientPurpose;
 use pacemaker_views::managed_servers::images;
 use serde::de::DeserializeOwned;
@@ -34,6 +38,7 @@ use crate::http::deployments::job_started;
 use crate::http::endpoint::{Call, Route, raw_route, typed_route};
 use crate::http::error::{ApiResult, Failure};
 use crate::http::extract::Path;
+use crate::http::log_search::masking::secrets_of;
 use crate::http::{Api, read_only};
 use crate::nodes::one_off::{OneOffError, PreparedInstance, SEALED_COMMAND, start_frame};
 use crate::nodes::task::{SessionRequest, SessionUser};
@@ -76,6 +81,7 @@ async fn run(
 
     // The run is recorded first, so that the audit log names the user before the command runs.
     let mut record = run_record(node, &assigned, program, None);
+    record.command_line = command_line(&api, application, &run_request.command);
     // The shell of a MongoDB is a command of the application, but runs beside the server, whose image has the program.
     if run_request.read_only.is_none()
         && let Some((server, instance)) = shell_instance(&api, application, &run_request)?
@@ -168,7 +174,9 @@ async fn start(api: Arc<Api>, call: Call<ApplicationId, NoQuery, StartRun>) -> A
     let json = serde_json::to_string(&run_request.command)
         .map_err(|error| Failure::internal("serializing a command", &error))?;
     let sealed = api.context.sealer.seal(SEALED_COMMAND, &json);
-    let command = Command::StartRun(run_record(node, &assigned, program, Some(sealed)));
+    let mut record = run_record(node, &assigned, program, Some(sealed));
+    record.command_line = command_line(&api, call.path, &run_request.command);
+    let command = Command::StartRun(record);
     job_started(&api.propose(call.key.attach_to(command)).await?, Vec::new())
 }
 
@@ -185,7 +193,21 @@ fn run_record(
         node,
         program,
         command,
+        command_line: None,
     }
+}
+
+/// The command with masked arguments, for the audit log. None if it has no arguments of a user.
+fn command_line(api: &Api, application: ApplicationId, command: &[String]) -> Option<String> {
+    if command.len() == 1 || client_arguments(command).is_some() {
+        return None;
+    }
+
+    api.read(|state| {
+        let secrets = secrets_of(state, state.applications().get(&application)?, &api.context.sealer);
+        let line = truncate(&masked_command_line(command, &secrets), COMMAND_LINE_MAX_BYTES);
+        state.supports(Feature::History).then_some(line)
+    })
 }
 
 /// Refuses a read-only command that asks for a part of the application, in which it could write without a point.

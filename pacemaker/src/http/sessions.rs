@@ -9,8 +9,8 @@ use axum::routing::post;
 use axum::{Extension, Json};
 use common::api::NoQuery;
 use common::api::sessions::{
-    ConsoleOpened, LOG_IN, LOG_OUT, LogInProof, LogInRequest, OPEN_CONSOLE, PASSWORD_MAX_CHARACTERS,
-    PASSWORD_MIN_CHARACTERS, SessionView, WHOAMI, WhoamiView,
+    ConsoleOpened, INVITED_USER, InvitationQuestion, LOG_IN, LOG_OUT, LogInProof, LogInRequest, OPEN_CONSOLE,
+    PASSWORD_MAX_CHARACTERS, PASSWORD_MIN_CHARACTERS, SessionView, WHOAMI, WhoamiView,
 };
 use common::digest::Digest;
 use common::secret::Secret;
@@ -41,6 +41,7 @@ const PROVIDER_LOGIN_TTL: Span = Span::seconds(24 * 3600);
 pub(crate) fn endpoints() -> Vec<Route> {
     vec![
         typed_route(&LOG_IN, log_in),
+        typed_route(&INVITED_USER, show_invited_user),
         typed_route(&LOG_OUT, log_out),
         raw_route(&OPEN_CONSOLE, post(open_console)),
         typed_route(&WHOAMI, whoami),
@@ -148,16 +149,19 @@ async fn with_password(
     Ok(VerifiedLogin { user, proof: Proof::Password(stored_hash), code: None, password: None, ttl: PASSWORD_LOGIN_TTL })
 }
 
-async fn with_invitation(api: &Api, invitation: &Secret, password: &Secret) -> ApiResult<VerifiedLogin> {
-    check_strength(password)?;
-    let hash = Digest::of(invitation.reveal().as_bytes());
+async fn show_invited_user(api: Arc<Api>, call: Call<(), NoQuery, InvitationQuestion>) -> ApiResult<UserName> {
+    api.catch_up().await;
+    invited_user(&api, &Digest::of(call.body.invitation.reveal().as_bytes()))
+}
 
+/// The user whose invitation has this hash. An unknown invitation counts as a failed attempt.
+fn invited_user(api: &Api, hash: &Digest) -> ApiResult<UserName> {
     let user = api.read(|state| {
         state
             .users()
             .persons
             .iter()
-            .find(|(_, user)| user.invitation.as_ref().is_some_and(|pending| pending.hash == hash))
+            .find(|(_, user)| user.invitation.as_ref().is_some_and(|pending| pending.hash == *hash))
             .map(|(name, _)| name.clone())
     });
     let Some(user) = user else {
@@ -167,6 +171,14 @@ async fn with_invitation(api: &Api, invitation: &Secret, password: &Secret) -> A
              an administrator can create another one with `pm user invite`.",
         ));
     };
+    Ok(user)
+}
+
+async fn with_invitation(api: &Api, invitation: &Secret, password: &Secret) -> ApiResult<VerifiedLogin> {
+    check_strength(password)?;
+    let hash = Digest::of(invitation.reveal().as_bytes());
+
+    let user = invited_user(api, &hash)?;
 
     Ok(VerifiedLogin {
         user,

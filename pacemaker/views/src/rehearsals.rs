@@ -112,6 +112,7 @@ pub fn place_command(state: &State, work: &RunningRehearsal) -> Result<StartRun,
         target: VersionTarget::new(copy, assigned.subject.version),
         instance_type: assigned.instance_type,
         node,
+        command_line: None,
         program: command.program.clone(),
         command: Some(command.words.clone()),
     })

@@ -8,6 +8,7 @@ mod arguments;
 mod format_7;
 mod image;
 mod job;
+mod manifest_plan;
 mod needs;
 mod output;
 mod package;

@@ -1,10 +1,8 @@
 //! `pm keep`: makes directories and files of an application persist, and warns about files that do not persist.
 
-use std::collections::BTreeMap;
-
 use clap::Args;
+use common::api::ApplicationView;
 use common::api::keep::{CHANGE, KeepRequest};
-use common::api::{ApplicationView, InstanceView};
 use common::application::keep::{self, COST_NOTICE};
 use common::application::written::{UNLINKABLE_NOTE, path_argument};
 use common::id::{ApplicationName, InstanceId, NodeId};
@@ -100,15 +98,6 @@ async fn change_kept_paths(
     Ok(())
 }
 
-/// The instances of the current version.
-pub(crate) fn current_instances(view: &ApplicationView) -> impl Iterator<Item = &InstanceView> {
-    view.versions
-        .iter()
-        .filter(|version| version.is_current)
-        .flat_map(|version| &version.instance_types)
-        .flat_map(|instance_type| &instance_type.instances)
-}
-
 /// Prints the cluster's notices about kept paths.
 pub(crate) fn print_suggestions(connection: &Connection, notices: &[Notice]) {
     for notice in notices.iter().filter(|notice| notice.path == keep::KEY) {
@@ -170,7 +159,7 @@ pub(crate) async fn unkept_files_on_node(
     action: &str,
 ) -> CommandResult<Vec<UnkeptFiles>> {
     let mut applications = connection.client.applications(None, None).await.map_err(connection.failed(action))?;
-    applications.retain(|application| current_instances(application).any(|instance| instance.node == node));
+    applications.retain(|application| application.current_instances().any(|instance| instance.node == node));
 
     let mut unkept = Vec::new();
     for application in applications {
@@ -183,19 +172,12 @@ pub(crate) async fn unkept_files_on_node(
 
 /// Describes the files that the current instances, on one node or on all, have written outside of the kept paths.
 fn describe_unkept_files(view: &ApplicationView, node: Option<NodeId>) -> Option<UnkeptFiles> {
-    let usages: Vec<_> = current_instances(view)
+    let usages: Vec<_> = view
+        .current_instances()
         .filter(|instance| node.is_none_or(|node| node == instance.node))
         .filter_map(|instance| instance.usage.as_ref())
         .collect();
-    let mut sizes: BTreeMap<&str, u64> = BTreeMap::new();
-    for files in usages.iter().flat_map(|usage| &usage.unkept) {
-        let path = std::path::Path::new(&files.path);
-        if !view.keep.iter().any(|kept| path.starts_with(kept.path())) {
-            let size = sizes.entry(&files.path).or_default();
-            *size = size.saturating_add(files.bytes);
-        }
-    }
-
+    let sizes = view.unkept_sizes(node);
     if sizes.is_empty() {
         return None;
     }

@@ -54,7 +54,7 @@ pub(crate) fn print_archive(arguments: &NewArguments) -> CommandResult {
     let names: Vec<&str> = BUILT_IN.iter().map(|(name, _)| *name).collect();
     if !names.contains(&&*from) && !from.starts_with("https://") {
         let next = format!("choose {}, or the https:// URL of a repository", names.join(", "));
-        return Err(CommandError::usage(action, "this template is not available over SSH").next(next));
+        return Err(CommandError::usage(action, "the cluster has no template of this name").next(next));
     }
     if io::stdout().is_terminal() {
         let next = format!("leave out `-t`: ssh … new {name} --from TEMPLATE | tar xf -");

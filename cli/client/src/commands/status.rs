@@ -404,6 +404,7 @@ mod tests {
             stopped: None,
             condition: None,
             uses_installed_tools: false,
+            is_server: false,
             is_disposable: false,
             held_commit: None,
             warm: None,

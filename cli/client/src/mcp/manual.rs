@@ -1,7 +1,6 @@
 //! The tool that searches and reads the manual.
 
-use std::cmp::Reverse;
-
+use common::manual::Section;
 use serde_json::{Value, json};
 
 use crate::program::Program;
@@ -10,8 +9,6 @@ use crate::program::Program;
 const SECTIONS_MAX: usize = 5;
 /// The most text of a page or a section.
 const TEXT_MAX_CHARACTERS: usize = 32_000;
-/// The words of a query that count.
-const WORDS_MAX: usize = 20;
 
 pub(super) fn tool() -> Value {
     json!({
@@ -21,17 +18,6 @@ pub(super) fn tool() -> Value {
         "inputSchema": { "type": "object", "properties": { "query": { "type": "string" } } },
         "annotations": { "readOnlyHint": true, "openWorldHint": false },
     })
-}
-
-/// A section that was compared with a query. The fields are in the order that sorts the best section first.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
-struct RankedSection<'a> {
-    words_in_text: Reverse<usize>,
-    /// The number of query words in the section's heading, plus the number in the page's path.
-    words_in_title: Reverse<usize>,
-    length: usize,
-    path: &'a str,
-    text: &'a str,
 }
 
 /// A page by its path, or else the sections that have the most of these words.
@@ -47,30 +33,8 @@ pub(super) fn look_up(query: &str) -> String {
         return format!("{text:.TEXT_MAX_CHARACTERS$}");
     }
 
-    let words: Vec<String> = query.split_whitespace().take(WORDS_MAX).map(str::to_lowercase).collect();
-    let mut ranked: Vec<_> = manual
-        .pages()
-        .flat_map(|(path, text)| text.split("\n## ").map(move |section| (path, section)))
-        .map(|(path, section)| {
-            let lowercase = section.to_lowercase();
-            let count = |text: &str| words.iter().filter(|word| text.contains(*word)).count();
-            RankedSection {
-                words_in_text: Reverse(count(&lowercase)),
-                words_in_title: Reverse(count(path) + count(lowercase.lines().next().unwrap_or_default())),
-                length: section.len(),
-                path,
-                text: section,
-            }
-        })
-        .filter(|section| section.words_in_text.0 > 0)
-        .collect();
-    ranked.sort_unstable();
-
-    let text: String = ranked
-        .iter()
-        .take(SECTIONS_MAX)
-        .map(|RankedSection { path, text, .. }| format!("From {path}:\n{text}\n\n"))
-        .collect();
+    let sections = manual.search(query).into_iter().take(SECTIONS_MAX);
+    let text: String = sections.map(|Section { path, text }| format!("From {path}:\n{text}\n\n")).collect();
     if text.is_empty() {
         return "The manual has none of these words.".to_owned();
     }

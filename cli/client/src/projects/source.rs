@@ -334,7 +334,7 @@ fn check_status(status: ExitStatus, program: &str, action: &str) -> CommandResul
     if status.success() {
         return Ok(());
     }
-    let reason = format!("{program} ended with {status}; its own message is above");
+    let reason = format!("{program} ended with {status}; its own output says why");
     Err(CommandError::new(code::FILE, action, reason))
 }
 

@@ -161,7 +161,7 @@ impl SleepingServer<'_> {
 
         // Without that time, the next backup wakes the server.
         let changed = self.kind.last_change.and_then(|last_change| last_change(data).ok());
-        links::publish(&ServerSleep::Asleep { changed: changed.filter(|_| is_clean), archived })
+        links::publish(&ServerSleep::Asleep { changed: if is_clean { changed } else { None }, archived })
     }
 
     fn record_obstacle(&mut self, obstacle: SleepObstacle) {

@@ -28,6 +28,8 @@ await tell(modules, pictures, async (open) => {
   await other.getByLabel("Name").fill("ada");
   await other.getByLabel("Password").fill(PASSWORD);
   await press(other, "Sign in");
+  // C14
+  await other.getByText("or one of your recovery codes").waitFor();
   // The password does not have to be typed again.
   await other.getByLabel("Code").fill(code("30 seconds"));
   await press(other, "Sign in");

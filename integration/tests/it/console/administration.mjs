@@ -32,7 +32,7 @@ async function limit(page) {
   await page.locator("#workspaces a").first().click();
   await submit(page, { "Instances": "12", "Memory in MiB": "2048" });
   await Promise.all([page.waitForResponse(/\/limits$/), press(page, "Set limits")]);
-  await page.getByText("Saved").waitFor();
+  await page.getByRole("status").getByText(/limit/i).waitFor();
   assert.equal(await page.getByLabel("Memory in MiB").inputValue(), "2048");
 }
 

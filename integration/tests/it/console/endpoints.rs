@@ -25,7 +25,7 @@ const UNUSED: [(&str, &str); 10] = [
     ("Other programs call it.", "git::RECEIVE registries::HOOK repositories::HOOK sessions::OPEN_CONSOLE"),
     (
         "It is part of work on the machines, which needs a terminal anyway.",
-        "buckets::ADOPT cluster::CREATE_JOIN_TOKEN cluster::REMOVE_MEMBER cluster_backups::CREATE \
+        "buckets::ADOPT cluster::CREATE_JOIN_TOKEN cluster::REMOVE_MEMBER \
          cluster_backups::ACCEPT_RISK cluster_backups::END_SCHEDULE \
          isolation::CHANGE moves::REBALANCE moves::START network::CHANGE network::SET_ADDRESSES \
          nodes::READMIT offers::CHECK offers::PUT offers::REMOVE runtimes::INSTALL upgrades::UPGRADE \
@@ -46,7 +46,7 @@ const UNUSED: [(&str, &str); 10] = [
 ];
 
 /// The name and the text of each source file below a directory.
-fn read_sources(directory: &Path) -> Result<Vec<(String, String)>> {
+pub(super) fn read_sources(directory: &Path) -> Result<Vec<(String, String)>> {
     let mut files = Vec::new();
     for entry in fs::read_dir(directory)? {
         let path = entry?.path();

@@ -51,6 +51,7 @@ await tell(modules, pictures, async (open) => {
   await verdict.getByRole("heading", { name: "Release 3 has passed its rehearsal" }).waitFor();
   await inspect(page, modules, "-passed");
   const rehearsal = page.url();
+  // C8
   await press(page, "Make release 3 current");
   await agree(page);
   await page.waitForURL((url) => url.href !== rehearsal);
@@ -75,7 +76,7 @@ await tell(modules, pictures, async (open) => {
   await page.getByRole("row", { name: /^shop.*Proven.*Recovered in .* UTC.*every 7d.*all of kept/ }).waitFor();
   await inspect(page, modules);
 
-  // Nothing of a stopped application's new release has been started or checked.
+  // C2: nothing of a stopped application's new release has been started or checked.
   await page.goto(shop);
   await choose(page, "shop", "Stop");
   await agree(page);

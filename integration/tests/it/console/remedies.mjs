@@ -23,7 +23,7 @@ async function readFirstPage(page) {
   for (const text of [LOCK, CRASH, CRON, BACKUP]) await box(page, text).waitFor({ timeout: 60000 });
   await page.locator("section.trouble").first().filter({ hasText: "LOCK orders" }).waitFor();
   await box(page, CRASH).locator(".cause", { hasText: "KeyError: 'SMTP_HOST'" }).waitFor();
-  await box(page, CRASH).getByRole("link", { name: "Variables (SMTP_HOST)" }).waitFor();
+  await box(page, CRASH).getByRole("link", { name: "Set the variable SMTP_HOST" }).waitFor();
   await box(page, CRON).locator(".cause", { hasText: "ValueError: no tax rate" }).waitFor();
   await inspect(page, modules, "-problems");
 

@@ -164,7 +164,7 @@ async function publishAndUndelete(page) {
   await submit(page, { "Type its name": "shop" }, "Delete shop");
   await jobEnds(page, "done");
   await page.goto(`${base}/admin/workspaces/live`);
-  await submit(page, { "Deleted application": "shop" }, "Bring back");
+  await press(page.getByRole("row", { name: "shop" }), "Bring back");
   await afterJob(page, "Overview");
   await countsOrders(page, 1);
 }

@@ -144,7 +144,7 @@ async fn keys_move_between_managed_and_external_redis_servers() -> Result<()> {
     piped(&dev, &["service", "import", "shop", "cache"], Some("keys.gz"), "said").await?;
     assert_eq!(shop.dump().await?, filled);
     let audit = dev.pm(&["audit"]).await?.success()?.stdout;
-    assert!(audit.contains("imported data into `cache`"), "{audit}");
+    assert!(audit.contains("began an import into `cache`"), "{audit}");
 
     for (name, keys) in [("shop", &shop), ("blog", &blog)] {
         backups_are_exact(&dev, name, keys).await?;

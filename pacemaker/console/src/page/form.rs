@@ -1,6 +1,5 @@
 //! Processes forms: reads their fields, asks for confirmation, and responds with the result.
 
-use common::api::comparison::Difference;
 use std::sync::Arc;
 
 use axum::extract::{FromRequest as _, RawForm, Request};
@@ -8,14 +7,18 @@ use axum::response::{self, IntoResponse as _, Redirect};
 use axum::routing::{MethodRouter, post};
 use bytes::Bytes;
 use common::api::NoQuery;
+use common::api::changes::{self, ChangeFilter, ChangeView};
+use common::api::comparison::Difference;
+use common::id::Generation;
 use common::secret::Secret;
 use http::header::{HeaderMap, REFERER};
 use http::{StatusCode, Uri};
 use maud::{Html, html};
 use serde::de::DeserializeOwned;
 
+use super::freshness::seen_position;
 use super::review::{CONFIRMS_FIELD, confirm_button, effects};
-use super::{Erased, Page, PageParameters, Section, path_of, refuse};
+use super::{Erased, Page, PageParameters, Section, path_of, refuse, sentence};
 use crate::api_calls::{PageResult, Refusal, Visitor};
 use crate::{Console, session, visitor_connection};
 
@@ -120,6 +123,7 @@ fn serve_form<P: DeserializeOwned + Send + 'static>(
             // If the body cannot be read, the fields are empty here, and the refusal is shown below.
             let body = fields_of(request).await;
             let bytes = body.as_deref().unwrap_or_default();
+            let position = visitor.position();
             visitor.consent = read_fields(bytes).unwrap_or_default();
             let sent = SentForm { fields: read_fields(bytes).unwrap_or_default(), path: &path, back_url: &back_url };
 
@@ -135,11 +139,15 @@ fn serve_form<P: DeserializeOwned + Send + 'static>(
                 None => Err(refusal),
             });
 
+            let stays_on = |path: &str| seen_position(&headers).is_some() && back_url.split('?').next() == Some(path);
             match result {
+                Ok(FormResponse::Redirect(path)) if stays_on(&path) => {
+                    response::Html(describe_result(&visitor, position).await.into_string()).into_response()
+                }
                 Ok(FormResponse::Redirect(path)) => Redirect::to(&path).into_response(),
                 Ok(FormResponse::Show(page)) => {
                     let rights = visitor.rights().await.ok();
-                    let page = page.without_updates();
+                    let page = Page { seen: visitor.position(), ..page.without_updates() };
                     response::Html(page.render(rights.as_ref()).into_string()).into_response()
                 }
                 Ok(FormResponse::Invalid(page)) => {
@@ -155,6 +163,28 @@ fn serve_form<P: DeserializeOwned + Send + 'static>(
             }
         }
     })
+}
+
+/// The message that the script puts next to a form: the entry that the form has added to the audit log.
+async fn describe_result(visitor: &Visitor, position_before: Generation) -> Html {
+    let filter = ChangeFilter { after: Some(position_before), accesses: Some(false), ..ChangeFilter::default() };
+    let (rights, changes) = tokio::join!(visitor.rights(), visitor.get(&changes::LIST, (), &filter));
+    // The change was made, even if it cannot be described.
+    let changes = changes.inspect_err(|refusal| refusal.log_if_unexpected("audit log")).unwrap_or_default();
+    let own = rights.ok().and_then(|rights| changes.into_iter().find(|change| change.by == rights.name()));
+
+    html! {
+        main { p .saved role="status" data-result {
+            @match own {
+                // The message stays, so it must remain true however the job ends.
+                Some(ChangeView { job: Some(job), .. }) => {
+                    "Ordered. " a href={ "/jobs/" (job.id) } { "Job " (job.id) } " has the result."
+                }
+                Some(change) => (sentence(&change.text)),
+                None => "Done."
+            }
+        } }
+    }
 }
 
 /// The form without its confirmation fields, which the handler's type may refuse. `None` if it has no such fields.
@@ -175,13 +205,16 @@ pub(crate) async fn read_form<B: DeserializeOwned>(request: Request) -> PageResu
 
 async fn fields_of(request: Request) -> PageResult<Bytes> {
     let form = RawForm::from_request(request, &()).await;
-    let RawForm(fields) = form.map_err(|error| invalid_form(error.to_string()))?;
+    let RawForm(fields) =
+        form.map_err(|_| invalid_form("It is larger than 2 MiB, or has not arrived whole.".to_owned()))?;
     Ok(fields)
 }
 
 pub(crate) fn read_fields<B: DeserializeOwned>(fields: &[u8]) -> PageResult<B> {
-    serde_urlencoded::from_bytes(fields).map_err(|error| {
-        invalid_form(format!("Reload the page and try again: a field is missing or invalid ({error})."))
+    serde_urlencoded::from_bytes(fields).map_err(|_| {
+        // The error may quote a secret.
+        let reason = "A field is empty or has a value that it cannot have. Check the fields, or reload the page.";
+        invalid_form(reason.to_owned())
     })
 }
 

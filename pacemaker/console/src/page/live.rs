@@ -4,13 +4,13 @@
 //! another one.
 
 use std::collections::HashMap;
-use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::time::Duration;
 
 use axum::response::sse::{Event, KeepAlive, Sse};
 use axum::response::{IntoResponse as _, Response};
 use futures_util::{StreamExt as _, stream};
 use http::header::{ACCEPT, HeaderMap, HeaderName, HeaderValue};
+use serde_json::json;
 use tokio::time::{Instant, sleep_until};
 
 use crate::api_calls::Visitor;
@@ -74,10 +74,10 @@ fn reconnect_delay() -> Duration {
 async fn follow(visitor: Visitor, build: PageBuilder, sender: &tokio::sync::mpsc::Sender<Event>) {
     let mut changes = visitor.console.changes.clone();
     // The browser's copy came with the page, or from another pacemaker, so each part is sent once.
-    let mut sent_hashes: HashMap<&'static str, u64> = HashMap::new();
+    let mut sent_hashes: HashMap<String, u64> = HashMap::new();
 
     loop {
-        changes.mark_unchanged();
+        let seen = *changes.borrow_and_update();
         let page = match build(visitor.clone()).await {
             Ok(page) => page.leader_notice(visitor.has_leader()),
             Err(refusal) if refusal.is_final() => {
@@ -92,17 +92,20 @@ async fn follow(visitor: Visitor, build: PageBuilder, sender: &tokio::sync::mpsc
             }
         };
 
+        let ids: Vec<&String> = page.parts.iter().filter_map(|part| part.id.as_ref()).collect();
+        let mut events = Vec::new();
         for part in &page.parts {
-            let Some(name) = part.name else { continue };
-            let markup = part.render().into_string();
-            let mut hasher = DefaultHasher::new();
-            markup.hash(&mut hasher);
-            let hash = hasher.finish();
-            if sent_hashes.insert(name, hash) != Some(hash) {
-                let event = Event::default().event("part").data(markup);
-                if sender.send(event).await.is_err() {
-                    return;
-                }
+            let Some(id) = &part.id else { continue };
+            let hash = part.hash();
+            if sent_hashes.insert(id.clone(), hash) != Some(hash) {
+                events.push(Event::default().event("part").data(part.render().into_string()));
+            }
+        }
+        events.push(Event::default().event("page").data(json!({ "seen": seen, "parts": ids }).to_string()));
+
+        for event in events {
+            if sender.send(event).await.is_err() {
+                return;
             }
         }
 

@@ -1,85 +1,11 @@
 //! Messages of the API, as text for a page.
 
-use common::id::ApplicationId;
 use maud::{Html, html};
 
 use crate::labels::{capitalized, wrapping};
 
-/// The console's equivalents of `pm` verbs: the verbs, the label in the console, and the path relative to the
-/// application's path.
-const VERB_EQUIVALENTS: [(&str, &str, &str); 10] = [
-    ("env", "Variables", "/variables"),
-    ("service", "Data", "/data"),
-    ("set keep", "Settings", "/configuration"),
-    ("domain", "Domains", "/domains"),
-    ("access maintenance", "Access", "/access"),
-    ("cron", "Workers and crons", "/background"),
-    ("logs", "Logs", "/logs"),
-    ("run", "Terminal", "/terminal"),
-    ("status why scale start", "Overview", ""),
-    ("rollback release", "Deployments", "/deployments"),
-];
-
-/// Formats an error of the API, which starts in lower case and has names in backticks, as a sentence.
+/// Formats a message of the API, which starts in lower case and has names and commands in backticks, as a sentence.
 pub(crate) fn sentence(text: &str) -> Html {
-    with_code(text, |_| None)
-}
-
-/// Formats advice as a sentence, with controls in place of `pm` commands. Given an application, the controls are links.
-pub(crate) fn advice(text: &str, application: Option<ApplicationId>) -> Html {
-    with_code(text, |command| {
-        if command.starts_with("pm cluster bucket") {
-            return Some(html! { a href="/admin/backups" { "A backup bucket" } });
-        }
-
-        let Control { label, path } = control(command)?;
-        Some(html! {
-            @if let Some(id) = application {
-                a href={ "/apps/" (id) (path) } { (label) }
-            } @else {
-                b { (label) }
-            }
-        })
-    })
-}
-
-/// The place in the console that does what a `pm` command does.
-pub(crate) struct Control {
-    pub(crate) label: String,
-    /// The path below the application's page.
-    pub(crate) path: String,
-}
-
-/// The control for the first command in `text`.
-pub(crate) fn control_in(text: &str) -> Option<Control> {
-    text.split('`').skip(1).step_by(2).find_map(control)
-}
-
-fn control(command: &str) -> Option<Control> {
-    let mut words = command.strip_prefix("pm ")?.split(' ');
-    let verb = words.next()?;
-    let (_, label, path) =
-        VERB_EQUIVALENTS.iter().find(|(verbs, ..)| verbs.split(' ').any(|candidate| candidate == verb))?;
-
-    // The remaining words are a second verb, if any, the application, and then the values that the user must enter.
-    let values: Vec<&str> = match verb {
-        "env" => words.skip(2).take_while(|word| !word.starts_with('-')).collect(),
-        "keep" | "set" | "scale" => words.skip(1).take_while(|word| !word.starts_with('-')).collect(),
-        "run" => words.skip_while(|word| *word != "--").skip(1).collect(),
-        _ => Vec::new(),
-    };
-
-    let variable = if verb == "env" { values.first() } else { None };
-    let name = variable.map(|name| [("name", name.split('=').next())]);
-    let query = name.and_then(|name| serde_urlencoded::to_string(name).ok());
-    let path = query.map_or_else(|| (*path).to_owned(), |query| format!("{path}?{query}"));
-    let label = if values.is_empty() { (*label).to_owned() } else { format!("{label} ({})", values.join(" ")) };
-
-    Some(Control { label, path })
-}
-
-/// Formats a sentence, and each part in backticks as code, unless `replace` has something else for it.
-fn with_code(text: &str, replace: impl Fn(&str) -> Option<Html>) -> Html {
     let mut sentence = capitalized(text);
     if sentence.ends_with(|last: char| last.is_alphanumeric() || matches!(last, '`' | ')')) {
         sentence.push('.');
@@ -90,14 +16,7 @@ fn with_code(text: &str, replace: impl Fn(&str) -> Option<Html>) -> Html {
     while let Some((before, tail)) = rest.split_once('`')
         && let Some((name, after)) = tail.split_once('`')
     {
-        let before_run = before.strip_suffix("run ").or_else(|| before.strip_suffix("Run "));
-        parts.push(match (replace(name), before_run) {
-            (Some(control), Some(start)) => {
-                html! { (start) @if before.ends_with("Run ") { "Use " } @else { "use " } (control) }
-            }
-            (Some(control), None) => html! { (before) (control) },
-            (None, _) => html! { (before) code { (wrapping(name)) } },
-        });
+        parts.push(html! { (before) code { (wrapping(name)) } });
         rest = after;
     }
 
@@ -127,14 +46,12 @@ pub(crate) fn folded(text: &str) -> Html {
 mod tests {
     use super::*;
 
+    /// C19
     #[test]
-    fn advice_names_controls_where_the_console_has_them() {
-        let text = "it needs a key: run `pm env set shop A B --workspace x`, or `pm init`";
+    fn commands_in_advice_stay_as_they_are() {
+        let text = "the application is stopped: `pm start shop` starts it";
 
-        assert_eq!(
-            advice(text, Some(ApplicationId(7))).into_string(),
-            r#"It needs a key: use <a href="/apps/7/variables?name=A">Variables (A B)</a>, or <code>pm init</code>."#
-        );
+        assert_eq!(sentence(text).into_string(), "The application is stopped: <code>pm start shop</code> starts it.");
     }
 
     #[test]

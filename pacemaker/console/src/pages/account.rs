@@ -5,17 +5,16 @@ use std::sync::Arc;
 
 use axum::Router;
 use common::api::account::{AccountSession, AccountView, END_OTHER_SESSIONS, END_SESSION, VIEW};
-use common::api::applications::LIST as APPLICATIONS;
 use common::api::sessions::{LogInProof, PASSWORD_MIN_CHARACTERS};
 use common::api::tokens::{CREATE, CreateToken, LIST, REVOKE, TokenView};
-use common::api::{ApplicationFilter, NoQuery, workspaces};
+use common::api::{ApplicationFilter, NoQuery, applications, workspaces};
 use common::digest::Digest;
 use common::id::{TokenId, WorkspaceStub};
 use common::rights::UserRole;
 use common::secret::Secret;
 use common::time::Span;
 use common::user::UserNameError;
-use common::workspace::Workspace;
+use common::workspace::{DEFAULT_WORKSPACE, Workspace};
 use maud::{Html, html};
 use serde::Deserialize;
 
@@ -52,7 +51,7 @@ struct AccountQuery {
 async fn show(visitor: Visitor, (): (), query: AccountQuery) -> PageResult<Page> {
     let rights = visitor.rights().await?;
     let who = rights.identity();
-    let mut page = Page::new(Section::Outside, "My account").with_manual(ACCOUNT_MANUAL).fixed(html! {
+    let mut page = Page::new(Section::Outside, "My account").with_manual(ACCOUNT_MANUAL).part(html! {
         div .head { h1 { "My account" } }
         @if query.changed { p .note role="status" { "Your password was changed, and your other sessions have ended." } }
         dl .facts {
@@ -70,11 +69,11 @@ async fn show(visitor: Visitor, (): (), query: AccountQuery) -> PageResult<Page>
 
     if who.is_person {
         let account = visitor.get(&VIEW, (), &NoQuery {}).await?;
-        page = page.fixed(html! {
+        page = page.part(html! {
             @if account.has_password { (password_form(&account)) (second_factor::section(&account)) }
             (sessions(&account.sessions))
         });
-        page = page.fixed(ssh_keys::section(&visitor, &who.name).await?);
+        page = page.part(ssh_keys::section(&visitor, &who.name).await?);
     }
 
     // The token of a program cannot create more tokens, unless it is an administrator's.
@@ -90,12 +89,12 @@ async fn show(visitor: Visitor, (): (), query: AccountQuery) -> PageResult<Page>
     let (tokens, workspaces, applications) = tokio::join!(
         visitor.get(&LIST, (), &NoQuery {}),
         visitor.get(&workspaces::LIST, (), &NoQuery {}),
-        visitor.get(&APPLICATIONS, (), &filter),
+        visitor.get(&applications::LIST, (), &filter),
     );
     let workspaces = workspaces?;
     let places = scopes(&rights, &workspaces, &applications?);
 
-    Ok(page.fixed(token_list(&tokens?)).fixed(html! {
+    Ok(page.part(token_list(&tokens?)).part(html! {
         h2 { "Create a token" }
         form .fields .across method="post" action="/account/tokens" {
             label { "Token name" input name="name" placeholder="ci" autocomplete="off" autocapitalize="none" required; }
@@ -300,13 +299,26 @@ impl TokenForm {
     }
 }
 
+/// The name of a new token. The audit log knows a token only by its name, so names are unique in the whole cluster.
+/// The name of a workspace lets each workspace have its own `ci`.
+fn token_name(typed: &str, workspace: Option<&WorkspaceStub>) -> String {
+    match workspace {
+        Some(stub) if stub.as_str() != DEFAULT_WORKSPACE && !typed.is_empty() => format!("{stub}/{typed}"),
+        Some(_) | None => typed.to_owned(),
+    }
+}
+
 async fn create_token(visitor: Visitor, (): (), form: TokenForm) -> PageResult<FormResponse> {
     let Scope { workspace, application, whole_cluster } = scope(&form.place)?;
+    let home = match application {
+        Some(id) => Some(visitor.get(&applications::VIEW, id, &NoQuery {}).await?.workspace),
+        None => workspace.clone(),
+    };
     let random = session::new_secret().map_err(|error| random_error(&error))?;
     let token = format!("{TOKEN_PREFIX}{}", random.reveal());
 
     let request = CreateToken {
-        name: form.name.trim().to_owned(),
+        name: token_name(form.name.trim(), home.as_ref()),
         hash: Digest::of(token.as_bytes()),
         role: form.role,
         workspace,
@@ -318,7 +330,7 @@ async fn create_token(visitor: Visitor, (): (), form: TokenForm) -> PageResult<F
     };
     visitor.change(&CREATE, (), &request).await?;
 
-    let page = Page::new(Section::Outside, "Token").fixed(html! {
+    let page = Page::new(Section::Outside, "Token").part(html! {
         h1 { "Token " (request.name) }
         p { code data-copy { (token) } }
         p .hint { "Copy it now: you will not see it again. " code { "pm" } " reads it from " code { "PM_TOKEN" } "." }

@@ -57,7 +57,7 @@ fn frame(rights: &Rights, path: &str) -> Page {
 
     Page::new(Section::Administration, title)
         .with_manual(manual)
-        .fixed(html! { div .head { h1 { "Administration" } } (tabs("Administration", links, path)) })
+        .part(html! { div .head { h1 { "Administration" } } (tabs("Administration", links, path)) })
 }
 
 /// The remaining setup steps of a new cluster, for administrators.

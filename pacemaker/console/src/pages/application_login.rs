@@ -32,7 +32,7 @@ async fn enter(visitor: Visitor, uri: Uri, Query(request): Query<EntryRequest>) 
         Err(refusal) => return refuse(&refusal, None, &path_of(&uri), None),
     };
 
-    let page = Page::new(Section::Outside, "Signed in").fixed(html! {
+    let page = Page::new(Section::Outside, "Signed in").part(html! {
         h1 { "Signed in" }
         p { a .button .main href=(url) { "Continue to the application" } }
     });

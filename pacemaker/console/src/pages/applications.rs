@@ -24,7 +24,7 @@ use crate::labels::{
     Status, Tone, app_status, author, current, milli, missing, pluralize, state, time, variant_label, wrapping,
 };
 use crate::output::cause;
-use crate::page::{Page, Section, advice, page};
+use crate::page::{Page, Section, page, sentence};
 use crate::rights::Rights;
 use crate::{Console, problems, remedies};
 
@@ -136,7 +136,7 @@ fn worst_problems(problems: &[ApplicationProblem], views: &[ApplicationView], ri
                     @if let Some(at) = problem.at { " (" (time(at)) ")" }
                 }
                 (cause(&problem.output))
-                @if !problem.detail.is_empty() { p { (advice(&problem.detail, Some(view.id))) } }
+                @if !problem.detail.is_empty() { p { (sentence(&problem.detail)) } }
                 (remedies::buttons(problem, view, rights))
             }
         }
@@ -191,11 +191,11 @@ async fn list(visitor: Visitor, (): (), query: ListQuery) -> PageResult<Page> {
     rows.sort_by(|a, b| a.compare(b, query.sort));
 
     // Managed database servers are folded away while they work.
-    let is_folded = |row: &ApplicationRow<'_>| row.view.name.contains('.') && row.tone != Tone::Bad;
+    let is_folded = |row: &ApplicationRow<'_>| row.view.is_server && row.tone != Tone::Bad;
     let (servers, apps): (Vec<_>, Vec<_>) = rows.into_iter().partition(is_folded);
 
     let may_deploy = rights.in_any_workspace(UserRole::Developer);
-    let page = Page::new(Section::Applications, "Applications").fixed(html! {
+    let page = Page::new(Section::Applications, "Applications").part(html! {
         div .head {
             h1 { "Applications" }
             span .space {}

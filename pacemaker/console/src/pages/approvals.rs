@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use axum::Router;
 use common::api::NoQuery;
-use common::api::protection::{APPROVE, ApprovalView, REJECT, REQUESTS};
-use common::api::sessions::{LogInProof, LogInRequest, WHOAMI};
+use common::api::protection::{APPROVE, APPROVERS, ApprovalView, REJECT, REQUESTS};
+use common::api::sessions::{LogInProof, LogInRequest, WHOAMI, WhoamiView};
 use common::api::users::PROVIDER;
 use common::digest::Digest;
 use common::secret::Secret;
@@ -15,7 +15,7 @@ use serde::Deserialize;
 
 use super::entry::random_error;
 use crate::api_calls::{PageResult, Visitor};
-use crate::fields::{action, field, optional};
+use crate::fields::{action, field, joined, optional};
 use crate::labels::{Tone, state, time};
 use crate::page::review::effects;
 use crate::page::{FormResponse, Page, Section, form, page, redirect, sentence};
@@ -48,34 +48,42 @@ async fn show(visitor: Visitor, number: u64, _: NoQuery) -> PageResult<Page> {
     let requests = visitor.get(&REQUESTS, (), &NoQuery {}).await?;
     let page = Page::new(Section::Applications, "Approval").with_manual("operations/protection.md#approvals");
     let Some(request) = requests.iter().find(|request| request.number == number) else {
-        return Ok(page.fixed(html! {
+        return Ok(page.live("approval", html! {
             h1 { "No such request is waiting" }
-            p { "It was carried out or rejected, or it has expired." }
+            p { "It was carried out or rejected, or it has expired. " a href="/changes?search=request" { "The audit log" } " says which." }
         }));
     };
 
-    let name = visitor.get(&WHOAMI, (), &NoQuery {}).await?.name;
+    let WhoamiView { name, is_person, .. } = visitor.get(&WHOAMI, (), &NoQuery {}).await?;
+    let approvers = Vec::from_iter(visitor.get(&APPROVERS, (), &NoQuery {}).await?.approvers);
+    // An approver may have signed in with a token.
+    let may_approve = !is_person || approvers.iter().any(|approver| approver.as_str() == name);
     let has_provider = visitor.get(&PROVIDER, (), &NoQuery {}).await?.issuer.is_some();
 
-    Ok(page.fixed(html! {
-        (summary(request))
-        @if let Some(approver) = &request.approved_by {
-            p { (state(Tone::Good, "Approved")) " by " (approver) ". Its sender can now repeat it once." }
-        } @else {
-            form .fields method="post" action=(path(number)) {
-                (field("Approver", "name").value(&name).required())
-                (field("Password", "password").input("password").required())
-                (field("Code", "code").hint("Only with two-factor authentication."))
-                div .actions {
-                    button .main .danger { "Approve" }
-                    @if has_provider {
-                        a .button href={ "/sign-in/provider?approves=" (number) } { "Approve with single sign-on" }
+    Ok(page.live(
+        "approval",
+        html! {
+            (summary(request))
+            @if let Some(approver) = &request.approved_by {
+                p { (state(Tone::Good, "Approved")) " by " (approver) ". Its sender can now repeat it once." }
+            } @else if !may_approve {
+                p .empty { "To approve it, one of these users must open this page: " (joined(&approvers, ", ")) "." }
+            } @else {
+                form .fields method="post" action=(path(number)) {
+                    (field("Approver", "name").value(&name).required())
+                    (field("Password", "password").input("password").required())
+                    (field("Code", "code").hint("Only with two-factor authentication."))
+                    div .actions {
+                        button .main .danger { "Approve" }
+                        @if has_provider {
+                            a .button href={ "/sign-in/provider?approves=" (number) } { "Approve with single sign-on" }
+                        }
                     }
                 }
             }
-        }
-        div .below { (action(&format!("{}/reject", path(number)), "Reject", "Reject this request?", &[])) }
-    }))
+            div .below { (action(&format!("{}/reject", path(number)), "Reject", "Reject this request?", &[])) }
+        },
+    ))
 }
 
 fn summary(request: &ApprovalView) -> Html {
@@ -101,7 +109,7 @@ struct ApprovalForm {
 }
 
 async fn approve(visitor: Visitor, number: u64, form: ApprovalForm) -> PageResult<FormResponse> {
-    // The session of this login is never used.
+    // An approval begins no session.
     let unused_token = session::new_secret().map_err(|error| random_error(&error))?;
     let login = LogInRequest {
         hash: Digest::of(unused_token.reveal().as_bytes()),

@@ -8,7 +8,7 @@ use axum::extract::{ConnectInfo, Query, Request, State};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::{get, post};
 use common::api::account::{CODE_REFUSED, CODE_REQUIRED};
-use common::api::sessions::{LOG_IN, LOG_OUT, LogInProof, LogInRequest, PASSWORD_MIN_CHARACTERS, WHOAMI};
+use common::api::sessions::{INVITED_USER, LOG_IN, LOG_OUT, LogInProof, LogInRequest, PASSWORD_MIN_CHARACTERS, WHOAMI};
 use common::api::users::PROVIDER;
 use common::api::{NoQuery, Problem};
 use common::digest::Digest;
@@ -30,6 +30,7 @@ pub(super) fn routes() -> Router<Arc<Console>> {
         .route("/sign-in/ticket", get(with_ticket))
         .route("/sign-out", post(sign_out))
         .route("/invitation", get(show_invitation).post(accept))
+        .route("/invitation/user", post(invited_user))
 }
 
 /// The page to return to after signing in.
@@ -153,7 +154,8 @@ async fn sign_in_page(
                     button { "Sign in" }
                 }
             }
-            p .hint { "No password yet, or lost your password or authenticator app? Ask an administrator for a link." }
+            p .hint { "No password yet, or lost your password, or your authenticator app and its recovery codes? \
+                 Ask an administrator for a link." }
             @if visitor_connection::is_local(headers) {
                 p .hint { "On the cluster's own machine, " code { "pm console" } " signs you in without a password." }
             }
@@ -180,7 +182,9 @@ fn error_message(problem: Option<&Problem>) -> Html {
         @match problem {
             None => {},
             Some(problem) if problem.code == CODE_REQUIRED => {
-                p .hint .refusal role="status" data-field="code" { "Enter the code from your authenticator app." }
+                p .hint .refusal role="status" data-field="code" {
+                    "Enter the code from your authenticator app, or one of your recovery codes."
+                }
             },
             Some(problem) if is_code_problem(problem) => (field_error("code", problem.message())),
             Some(problem) if problem.status == StatusCode::SERVICE_UNAVAILABLE.as_u16() => {
@@ -351,6 +355,7 @@ fn invitation_page(headers: &HeaderMap, invitation: &str, problem: Option<&Probl
                     "Invitation"
                     input name="invitation" value=(invitation) autocomplete="off" data-from-fragment required;
                 }
+                label hidden { "Your name for signing in" input autocomplete="username" readonly; }
                 label {
                     "Password"
                     input type="password" name="password" autocomplete="new-password"
@@ -364,6 +369,11 @@ fn invitation_page(headers: &HeaderMap, invitation: &str, problem: Option<&Probl
 
     let status = problem.and_then(|problem| StatusCode::from_u16(problem.status).ok());
     (status.unwrap_or_default(), page).into_response()
+}
+
+/// The name of an invitation's user. The script asks for it, because only the browser knows the invitation.
+async fn invited_user(visitor: Visitor, request: Request) -> PageResult<String> {
+    Ok(visitor.change(&INVITED_USER, (), &read_form(request).await?).await?.to_string())
 }
 
 async fn accept(visitor: Visitor, headers: HeaderMap, request: Request) -> Response {

@@ -6,8 +6,8 @@ use axum::Router;
 use axum::extract::{Path, Query};
 use axum::response::Response;
 use axum::routing::get;
+use common::api::changes::{JobEnding, JobResult};
 use common::api::jobs::ABORT;
-use common::api::rehearsals::Verdict;
 use common::api::{ApplicationView, NoQuery, VersionView};
 use common::id::JobId;
 use common::job::{CLUSTER, Job, JobKind, JobState, Step, StepName};
@@ -85,7 +85,7 @@ pub(super) fn phases(job: &Job) -> Html {
 }
 
 /// The tone and label of a job's state.
-pub(super) fn tone_of(state: JobState) -> Status {
+fn tone_of(state: JobState) -> Status {
     match state {
         JobState::Waiting => Status::new(Tone::Off, "Waiting"),
         JobState::Running => Status::new(Tone::Busy, "In progress"),
@@ -95,19 +95,20 @@ pub(super) fn tone_of(state: JobState) -> Status {
     }
 }
 
+/// The state of a job. An inconclusive rehearsal has not failed.
+pub(super) fn job_status(job: &Job) -> Status {
+    if is_inconclusive(job) { Status::new(Tone::Off, "Inconclusive") } else { tone_of(job.state) }
+}
+
 /// The state of a job, with its mark.
 pub(super) fn job_state(job: &Job) -> Html {
-    if is_inconclusive(job) {
-        return state(Tone::Off, "Inconclusive");
-    }
-
-    let Status { tone, label } = tone_of(job.state);
+    let Status { tone, label } = job_status(job);
     state(tone, &label)
 }
 
 /// True for a rehearsal that has neither passed nor failed.
 pub(super) fn is_inconclusive(job: &Job) -> bool {
-    job.failure.as_ref().map(|failure| failure.code.as_str()) == Verdict::Inconclusive.failure_code()
+    JobResult::of(job).result == JobEnding::Inconclusive
 }
 
 /// True if a release runs the code of earlier releases that never went live.

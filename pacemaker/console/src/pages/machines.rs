@@ -79,11 +79,11 @@ async fn list(visitor: Visitor, (): (), _: NoQuery) -> PageResult<Page> {
     };
 
     Ok(Page::new(Section::Machines, "Nodes")
-        .fixed(html! { div .head { h1 { "Nodes" } } })
+        .part(html! { div .head { h1 { "Nodes" } } })
         .live("problems", problem_boxes(&nodes, &problems, &advice))
         .live("machines", node_table)
         .live("outdated", outdated_list)
-        .fixed(how_to_add))
+        .part(how_to_add))
 }
 
 /// A box for each node that is down, then the cluster's other problems, and then its advice in gray.

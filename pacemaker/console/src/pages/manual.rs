@@ -9,9 +9,11 @@ use axum::extract::Path;
 use axum::response::Redirect;
 use axum::routing::get;
 use common::api::NoQuery;
+use common::manual;
 use http::header::CONTENT_TYPE;
 use maud::{Html, html};
 use pulldown_cmark::{Alignment, Event, Options, Parser, Tag, TagEnd};
+use serde::Deserialize;
 
 use crate::Console;
 use crate::api_calls::{PageResult, Refusal, Visitor};
@@ -19,6 +21,10 @@ use crate::page::{Page, Section, page};
 
 /// The list of all pages.
 const CONTENTS_PATH: &str = "/manual/docs/README.md";
+const SEARCH_PATH: &str = "/manual/search";
+/// The sections that a search shows, and the length of the excerpt of each.
+const RESULTS_MAX: usize = 15;
+const EXCERPT_CHARACTERS: usize = 200;
 
 pub(super) fn routes() -> Router<Arc<Console>> {
     let image = async |visitor: Visitor, Path(name): Path<String>| {
@@ -35,6 +41,7 @@ pub(super) fn routes() -> Router<Arc<Console>> {
         .route("/manual", get(async || Redirect::to(CONTENTS_PATH)))
         .route("/llms.txt", get(async |visitor: Visitor| visitor.console.manual.text()))
         .route("/manual/docs/images/{name}", get(image))
+        .route(SEARCH_PATH, page(search))
         .route("/manual/{*path}", page(show))
 }
 
@@ -44,13 +51,87 @@ async fn show(visitor: Visitor, path: String, _: NoQuery) -> PageResult<Page> {
     let title = text.lines().next().unwrap_or_default();
     let page = Page::new(Section::Manual, title.trim_start_matches("# "));
 
+    let is_contents = CONTENTS_PATH.strip_prefix("/manual/") == Some(&path);
     Ok(page.fixed(html! {
         article .manual {
-            p { a href=(CONTENTS_PATH) { "All pages of the manual" } }
-            // Unlike the text of users, this is our own, and may contain HTML.
-            (Html::from_already_escaped(render(&text)))
+            (search_form(""))
+            @if is_contents {
+                (contents(&text))
+            } @else {
+                p { a href=(CONTENTS_PATH) { "All pages of the manual" } }
+                (markup(&text))
+            }
         }
     }))
+}
+
+fn markup(markdown: &str) -> Html {
+    // Unlike the text of users, this is our own, and may contain HTML.
+    Html::from_already_escaped(render(markdown))
+}
+
+/// The list of all pages, with each section folded, so that it fits on a phone.
+fn contents(text: &str) -> Html {
+    let mut sections = text.split("\n## ");
+    html! {
+        (markup(sections.next().unwrap_or_default()))
+        @for (heading, list) in sections.filter_map(|section| section.split_once('\n')) {
+            details { summary { (heading) } (markup(list)) }
+        }
+    }
+}
+
+fn search_form(query: &str) -> Html {
+    html! {
+        form .search role="search" action=(SEARCH_PATH) {
+            input type="search" name="q" value=(query) placeholder="restore one table" aria-label="Search the manual";
+            button { "Search" }
+        }
+    }
+}
+
+#[derive(Clone, Default, Deserialize)]
+#[serde(default)]
+struct SearchQuery {
+    q: String,
+}
+
+async fn search(visitor: Visitor, (): (), query: SearchQuery) -> PageResult<Page> {
+    let sections = visitor.console.manual.search(&query.q);
+
+    Ok(Page::new(Section::Manual, "Search").fixed(html! {
+        article .manual {
+            (search_form(&query.q))
+            h1 { "Search" }
+            @if sections.is_empty() { p .empty { "The manual has none of these words." } }
+            @for section in sections.iter().take(RESULTS_MAX) { (search_result(section)) }
+            p { a href=(CONTENTS_PATH) { "All pages of the manual" } }
+        }
+    }))
+}
+
+/// The link to a section, and the beginning of its text.
+fn search_result(section: &manual::Section) -> Html {
+    let (heading, body) = section.text.split_once('\n').unwrap_or((section.text, ""));
+    let heading = format!("# {}", heading.trim_start_matches("# "));
+    let anchor = anchor(&Vec::from_iter(Parser::new(&heading)));
+    let excerpt = plain_text(body);
+
+    html! {
+        p {
+            a href={ "/manual/" (section.path) "#" (anchor) } { (plain_text(&heading)) } " " span .hint { (section.path) }
+            small { (format!("{excerpt:.EXCERPT_CHARACTERS$}…")) }
+        }
+    }
+}
+
+fn plain_text(markdown: &str) -> String {
+    let pieces = Parser::new_ext(markdown, Options::ENABLE_TABLES).filter_map(|event| match event {
+        Event::Text(text) | Event::Code(text) => Some(text),
+        Event::SoftBreak | Event::End(TagEnd::Paragraph | TagEnd::Item | TagEnd::TableCell) => Some(" ".into()),
+        _ => None,
+    });
+    pieces.map(|piece| piece.to_string()).collect()
 }
 
 /// Converts Markdown to HTML, with the anchors that forges give to headings.

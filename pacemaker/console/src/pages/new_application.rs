@@ -99,9 +99,9 @@ async fn show(visitor: Visitor, source: Source, query: FormValues) -> PageResult
     };
     let page = Page::new(Section::Applications, "New application")
         .with_manual("start/console.md#a-new-application")
-        .fixed(head);
+        .part(head);
     if workspaces.is_empty() {
-        return Ok(page.fixed(html! { p .empty { "Only the developers of a workspace can add an application." } }));
+        return Ok(page.part(html! { p .empty { "Only the developers of a workspace can add an application." } }));
     }
 
     let mut name = query.get("application");
@@ -111,7 +111,7 @@ async fn show(visitor: Visitor, source: Source, query: FormValues) -> PageResult
             serde_json::from_slice(&collect(output).await?).map_err(|error| Refusal::command_failed(&error.into()))?;
         name = query.get("recipe");
         let Some(recipe) = recipes.iter().find(|recipe| recipe.name == name) else {
-            return Ok(page.fixed(catalog(&recipes)));
+            return Ok(page.part(catalog(&recipes)));
         };
         fields = questions(recipe);
     }
@@ -129,6 +129,7 @@ async fn show(visitor: Visitor, source: Source, query: FormValues) -> PageResult
         div .actions {
             @if source == Source::Catalog {
                 button .main { "Install" }
+                button name="plan" value="yes" { "Show the plan" }
             } @else if query.has("update") {
                 // No plan is offered, because the user would have to type in the stored credentials for it.
                 button .main { "Deploy" }
@@ -138,7 +139,7 @@ async fn show(visitor: Visitor, source: Source, query: FormValues) -> PageResult
         }
     };
 
-    Ok(page.fixed(command_form(path, &content)))
+    Ok(page.part(command_form(path, &content)))
 }
 
 /// The path of a source, and the fields that only it has.

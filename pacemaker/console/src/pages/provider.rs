@@ -132,6 +132,10 @@ async fn finish(visitor: Visitor, headers: HeaderMap, Query(callback): Query<Cal
     match log_in(&visitor, callback, &pending).await {
         Ok(()) => {
             let query = ReturnQuery::to(pending.next);
+            if pending.approves.is_some() {
+                // An approval begins no session.
+                return Redirect::to(query.page()).into_response();
+            }
             session::begin(&headers, &pending.token, query.page())
         }
         Err(refusal) => refusal.into_response(),

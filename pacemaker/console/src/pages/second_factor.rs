@@ -18,6 +18,7 @@ use super::ACCOUNT_MANUAL;
 use super::entry::{code_input, random_error};
 use crate::Console;
 use crate::api_calls::{PageResult, Visitor};
+use crate::fields::invalid;
 use crate::labels::{Tone, pluralize, state};
 use crate::page::{EMPTY, FormResponse, Page, Section, field_error, form, page, redirect};
 
@@ -66,6 +67,13 @@ fn password_field() -> Html {
 }
 
 async fn show(visitor: Visitor, (): (), _: NoQuery) -> PageResult<Page> {
+    // This is also the address of the recovery codes, which a new key would void.
+    let account = visitor.get(&VIEW, (), &NoQuery {}).await?;
+    if account.has_second_factor {
+        let page = Page::new(Section::Outside, "Two-factor authentication").with_manual(ACCOUNT_MANUAL);
+        return Ok(page.part(html! { h1 { "My account" } (section(&account)) }));
+    }
+
     let mut key = [0; KEY_BYTES];
     getrandom::fill(&mut key).map_err(|error| random_error(&error))?;
     setup(&visitor, &BASE32_NOPAD.encode(&key), EMPTY).await
@@ -156,6 +164,10 @@ fn show_codes(codes: &[Secret]) -> FormResponse {
 }
 
 async fn turn_on(visitor: Visitor, (): (), form: SetupForm) -> PageResult<FormResponse> {
+    if visitor.get(&VIEW, (), &NoQuery {}).await?.has_second_factor {
+        return Err(invalid("two-factor authentication is already on, and its recovery codes stay valid"));
+    }
+
     let codes = (0..RECOVERY_CODES).map(|_| recovery_code()).collect::<PageResult<Vec<Secret>>>()?;
     let request = SecondFactorRequest {
         password: form.password.clone(),

@@ -1,6 +1,5 @@
 //! The backups of all services, and what takes the space on the disks of nodes.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use axum::Router;
@@ -37,7 +36,7 @@ async fn show(visitor: Visitor, (): (), query: StorageQuery) -> PageResult<Page>
     let may_see_nodes = rights?.everywhere(UserRole::Viewer);
 
     let warnings = if may_see_nodes { full_disks(&visitor).await } else { EMPTY };
-    let page = Page::new(Section::Storage, "Storage").fixed(html! {
+    let page = Page::new(Section::Storage, "Storage").part(html! {
         h1 { "Storage" }
         (warnings)
         h2 { "Backups" }
@@ -50,7 +49,7 @@ async fn show(visitor: Visitor, (): (), query: StorageQuery) -> PageResult<Page>
     let should_measure = query.measure && !visitor.is_watching();
     let disks = if should_measure { visitor.get(&USAGE, (), &NoQuery {}).await? } else { Vec::new() };
 
-    Ok(page.fixed(html! {
+    Ok(page.part(html! {
         h2 id="disks" { "Disks" }
         @for node in &disks { (disk(node)) }
         @if !disks.is_empty() {
@@ -77,13 +76,8 @@ async fn full_disks(visitor: &Visitor) -> Html {
 
 fn backups(views: &[ApplicationView]) -> Html {
     // The directory of a managed server needs no backups, because its service has them.
-    let services = views.iter().flat_map(|view| view.services.iter().map(move |service| (view, service)));
-    let servers: BTreeSet<_> =
-        services.filter_map(|(view, service)| Some((&view.workspace, service.server.as_ref()?.as_str()))).collect();
-    let is_server = |view: &ApplicationView| servers.contains(&(&view.workspace, view.name.as_str()));
-
     let mut rows = Vec::new();
-    for view in views.iter().filter(|view| !is_server(view)) {
+    for view in views.iter().filter(|view| !view.is_server) {
         let owned = view.services.iter().filter(|service| service.belongs_to.is_none());
         rows.extend(owned.map(|service| (backup_state(view, service), view, service)));
     }
@@ -103,12 +97,12 @@ fn backups(views: &[ApplicationView]) -> Html {
                 } }
                 tbody { @for (status, view, service) in rows { tr {
                     th scope="row" {
-                        a href={ "/apps/" (view.id) "/services" } { (service.name) " of " (view.name) }
+                        a href={ "/apps/" (view.id) "/data" } { (service.name) " of " (view.name) }
                         small { (view.workspace) }
                     }
                     td { (state(status.tone, &status.label)) }
                     td {
-                        @if let Some(last) = service.backups.first() {
+                        @if let Some(last) = service.last_backup() {
                             (time(last.at)) small { (ByteSize(last.size)) }
                         } @else {
                             "–"
@@ -134,7 +128,7 @@ fn backup_state(view: &ApplicationView, service: &ServiceView) -> Status {
         Some(failing) if failing.failure.is_some() => Status::new(Tone::Bad, "Failed"),
         Some(_) => Status::new(Tone::Bad, "Overdue"),
         None if service.tests.iter().any(|test| test.failure.is_some()) => Status::new(Tone::Bad, "Test failed"),
-        None if service.backups.is_empty() => Status::new(Tone::Odd, "No backup"),
+        None if service.last_backup().is_none() => Status::new(Tone::Odd, "No backup"),
         None => Status::new(Tone::Good, "Backed up"),
     }
 }

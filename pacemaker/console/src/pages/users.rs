@@ -56,7 +56,7 @@ async fn list(visitor: Visitor, (): (), _: NoQuery) -> PageResult<Page> {
         Ok(users) => users,
         Err(refusal) if refusal.0.code == SECOND_FACTOR_REQUIRED => return Err(refusal),
         Err(refusal) if refusal.is_forbidden() || refusal.is_missing() => {
-            return Ok(page.fixed(html! {
+            return Ok(page.part(html! {
                 h1 { "Users" }
                 p .empty { "Only administrators can see this page." }
             }));
@@ -85,10 +85,10 @@ async fn list(visitor: Visitor, (): (), _: NoQuery) -> PageResult<Page> {
     };
 
     Ok(page
-        .fixed(html! { div .head { h1 { "Users" } } })
+        .part(html! { div .head { h1 { "Users" } } })
         .live("people", user_table)
-        .fixed(invitation_form(&places))
-        .fixed(login_policy(policy)))
+        .part(invitation_form(&places))
+        .part(login_policy(policy)))
 }
 
 fn login_policy(policy: LoginPolicy) -> Html {
@@ -172,7 +172,7 @@ pub(super) fn scopes(rights: &Rights, workspaces: &[Workspace], applications: &[
             scopes.push(ScopeChoice { value: format!("w:{stub}"), label: format!("Workspace {}", workspace.name) });
         }
 
-        let in_workspace = applications.iter().filter(|view| view.workspace == *stub && !view.name.contains('.'));
+        let in_workspace = applications.iter().filter(|view| view.workspace == *stub && !view.is_server);
         scopes.extend(in_workspace.map(|view| ScopeChoice {
             value: format!("a:{}", view.id),
             label: format!("Only {} in {stub}", view.name),
@@ -311,7 +311,7 @@ async fn create_password_link(
     visitor.change(&INVITE, (), &request).await?;
 
     let link = format!("{}/invitation#{}", visitor.origin(), secret.reveal());
-    let page = Page::new(Section::Users, "Link").fixed(html! {
+    let page = Page::new(Section::Users, "Link").part(html! {
         h1 { "Link for " (name) }
         p { "Send them this link:" }
         p { code .long data-copy { (link) } }

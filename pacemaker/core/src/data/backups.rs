@@ -94,8 +94,13 @@ impl LogCommand for OrderBackup {
         (self.task == BackupTask::MakeFor(BackupReason::Release)).then_some(Feature::ReleaseBackups)
     }
 
-    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+    fn audit(&self, state: &State) -> Option<AuditMessage> {
+        let has_results = state.supports(Feature::History);
         let text = match self.task {
+            BackupTask::Make | BackupTask::MakeFor(_) if has_results => {
+                format!("ordered a backup of `{}`", self.service)
+            }
+            BackupTask::Restore(_) if has_results => format!("ordered a restore of `{}`", self.service),
             BackupTask::Make | BackupTask::MakeFor(_) => format!("backed up `{}`", self.service),
             BackupTask::Restore(_) => format!("restored a backup of `{}`", self.service),
             // The import was already added to the audit log when it began.

@@ -11,7 +11,7 @@ use crate::jobs::run::start_steps;
 use crate::lookups::{copies, data_owners};
 use crate::records::applications::VersionTarget;
 use crate::records::backups::orders::BackupOrder;
-use crate::records::jobs::{DataJob, JobRecord};
+use crate::records::jobs::DataJob;
 use crate::records::outcome::Outcome;
 use crate::records::services::ServiceReference;
 use crate::replay::ReplayRule;
@@ -102,10 +102,12 @@ pub(super) fn begin_data_job(
         return;
     };
 
-    // Forget earlier backup jobs, or hourly backups would push the deployments out of the history.
-    change.state.jobs.retain(|_, JobRecord { job, .. }| {
-        job.application != target.application || job.kind != JobKind::Backup || !job.state.is_final()
-    });
+    // Forget earlier backup jobs, or hourly backups would push the restores out of the history.
+    let backups = change.state.jobs.values().map(|record| &record.job).filter(|job| job.kind == JobKind::Backup);
+    let finished = backups.filter(|job| job.application == target.application && job.state.is_final());
+    for id in Vec::from_iter(finished.map(|job| job.id)) {
+        change.forget_job(id);
+    }
 
     if let Outcome::Job { job, .. } = add_job(change, kind, target, &[only_step(kind)]) {
         start_steps(change, job);

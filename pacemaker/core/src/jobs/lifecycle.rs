@@ -1,4 +1,4 @@
-//! How a job begins and ends, what is undone if it fails, and how many jobs are kept.
+//! How a job begins and ends, and what is undone if it fails.
 
 use common::api::VersionState;
 use common::assignment::ServiceCredentials;
@@ -7,7 +7,7 @@ use common::job::{CLUSTER, Job, JobFailure, JobKind, JobState, Step, StepName};
 use common::manifest::service::serverless;
 use serde_json::Value;
 
-use crate::limits::{JOBS_MAX, JOBS_PER_APPLICATION_MAX};
+use crate::jobs::retention::prune_jobs;
 use crate::records::applications::{Application, Version, VersionGoal, VersionTarget};
 use crate::records::jobs::{JobRecord, add_backup_step};
 use crate::records::outcome::Outcome;
@@ -228,30 +228,6 @@ pub(crate) fn make_idle(change: &mut Transition<'_>, id: ApplicationId) {
         }
     }
     share_credentials(change, id);
-}
-
-/// Drops the oldest finished jobs beyond the limits.
-fn prune_jobs(change: &mut Transition<'_>, application: ApplicationId) {
-    let is_finished = |record: &&JobRecord| record.job.state.is_final();
-    let mut oldest_of_application: Vec<JobId> = change
-        .state
-        .jobs
-        .values()
-        .filter(is_finished)
-        .filter(|record| record.job.application == application)
-        .map(|record| record.job.id)
-        .collect();
-    oldest_of_application.truncate(oldest_of_application.len().saturating_sub(JOBS_PER_APPLICATION_MAX));
-    for id in oldest_of_application {
-        change.state.jobs.remove(&id);
-    }
-
-    let excess = change.state.jobs.len().saturating_sub(JOBS_MAX);
-    let oldest: Vec<JobId> =
-        change.state.jobs.values().filter(is_finished).map(|record| record.job.id).take(excess).collect();
-    for id in oldest {
-        change.state.jobs.remove(&id);
-    }
 }
 
 pub(crate) fn waiting_step(name: StepName) -> Step {

@@ -10,6 +10,7 @@ use common::api::definitions::Stopped;
 use common::id::{ApplicationId, InstanceTypeName, JobId, NodeId};
 use common::instance::{Failure, FailureCode};
 use common::job::{JobFailure, JobKind, JobState, StepName};
+use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use crate::jobs::lifecycle::{add_job, unassign_builder};
@@ -38,9 +39,16 @@ pub struct StartRun {
     /// The program and its arguments, sealed. None if the client that runs the command sends them itself, and waits for
     /// the end.
     pub command: Option<Sealed>,
+    /// The program and its arguments for the audit log, in which secrets are masked. None if `program` says it all.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub command_line: Option<String>,
 }
 
 impl LogCommand for StartRun {
+    fn needs(&self) -> Option<Feature> {
+        self.command_line.is_some().then_some(Feature::History)
+    }
+
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let program = truncate(&self.program, NAME_MAX_CHARACTERS);
         let text = format!("ran `{program}`");

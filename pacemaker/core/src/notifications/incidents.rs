@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use common::api::notifications::Notification;
 use common::id::ChannelId;
+use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use crate::limits::{INCIDENTS_MAX, OUTBOX_MAX};
@@ -15,6 +16,9 @@ use crate::records::outcome::{Outcome, Rejection};
 use crate::state::State;
 use crate::text::truncate_message;
 use crate::transition::Transition;
+
+/// The cause of a request for approval, without its number.
+pub const APPROVAL_CAUSE: &str = "approval/";
 
 /// Records new and ended problems, and queues a message for each channel that needs one. Repeating it changes nothing.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -32,7 +36,9 @@ impl LogCommand for RecordIncidents {
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         for cause in &self.over {
-            end_incident(change, cause);
+            // A decision ends the incident of its request at once, so this request got none.
+            let is_expired = cause.starts_with(APPROVAL_CAUSE) && change.state.supports(Feature::History);
+            end_incident(change, cause, if is_expired { Ending::Expired } else { Ending::Resolved });
         }
         for alert in &self.present {
             notify(change, alert);
@@ -118,8 +124,36 @@ fn notify(change: &mut Transition<'_>, alert: &Alert) {
     incidents.insert(cause.clone(), incident);
 }
 
+/// The way in which an incident has ended.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Ending {
+    Resolved,
+    Approved,
+    Rejected,
+    Expired,
+}
+
+impl Ending {
+    /// The beginning of the message's title, and its text.
+    const fn wording(self) -> (&'static str, &'static str) {
+        match self {
+            Self::Resolved => ("Resolved", "This is over."),
+            Self::Approved => ("Approved", "Its sender can now repeat the request once."),
+            Self::Rejected => ("Rejected", "The request was rejected or withdrawn, and was not carried out."),
+            Self::Expired => ("Expired", "Nobody has approved the request, so it was not carried out."),
+        }
+    }
+}
+
+/// Tells the channels that knew of a request for approval how it was decided.
+pub(crate) fn end_approval(change: &mut Transition<'_>, number: u64, ending: Ending) {
+    if change.state.supports(Feature::History) {
+        end_incident(change, &format!("{APPROVAL_CAUSE}{number}"), ending);
+    }
+}
+
 /// Tells the channels that knew of a problem that it is over, unless its application was deleted.
-fn end_incident(change: &mut Transition<'_>, cause: &str) {
+fn end_incident(change: &mut Transition<'_>, cause: &str, ending: Ending) {
     let Some(mut incident) = change.state.notifications.incidents.remove(cause) else {
         return;
     };
@@ -130,11 +164,12 @@ fn end_incident(change: &mut Transition<'_>, cause: &str) {
         state.has_scope(incident.place) && state.channel(*id).is_some_and(concerns)
     });
 
+    let (label, text) = ending.wording();
     let notification = Notification {
         cause: cause.to_owned(),
         is_over: true,
-        title: format!("Resolved: {}", incident.title),
-        text: "This is over.".to_owned(),
+        title: format!("{label}: {}", incident.title),
+        text: text.to_owned(),
         output: String::new(),
     };
     queue(change, &incident.notified_channels, &notification);

@@ -4,11 +4,13 @@
 //! and a request whose response is a download or a stream works like any other.
 
 use common::digest::Digest;
+use common::protocol::Feature;
 use common::time::{Span, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use crate::limits::APPROVAL_REQUESTS_MAX;
 use crate::log_command::{AuditMessage, LogCommand};
+use crate::notifications::incidents::{Ending, end_approval};
 use crate::protection::is_approver;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, stale};
 use crate::records::protection::ApprovalRequest;
@@ -90,6 +92,7 @@ impl LogCommand for DecideApproval {
         let has_number = |request: &ApprovalRequest| request.view.number == self.number;
         let Some(login) = &self.login else {
             change.state.approvals.requests.retain(|request| !has_number(request));
+            end_approval(change, self.number, Ending::Rejected);
             return Ok(Outcome::Done);
         };
 
@@ -105,8 +108,12 @@ impl LogCommand for DecideApproval {
             return Err(stale("this request has expired, or was rejected or carried out"));
         }
 
-        // This uses up the code of the second factor, or the statement of the provider.
-        login.apply(change)?;
+        if change.state.supports(Feature::History) {
+            login.use_proof(change.state, now)?;
+        } else {
+            login.apply(change)?;
+        }
+        end_approval(change, self.number, Ending::Approved);
         if let Some(request) = change.state.approvals.requests.iter_mut().find(|request| has_number(request)) {
             request.view.approved_by = Some(name);
             request.view.expires = now.after(APPROVAL_TTL);

@@ -74,10 +74,6 @@ impl<K: Ord, V: Clone> SharedMap<K, V> {
     pub(crate) fn remove(&mut self, key: &K) -> Option<V> {
         self.0.remove(key).map(Shared::into_inner)
     }
-
-    pub(crate) fn retain(&mut self, mut is_kept: impl FnMut(&K, &V) -> bool) {
-        self.0.retain(|key, record| is_kept(key, record));
-    }
 }
 
 impl<K: Ord, V> Index<&K> for SharedMap<K, V> {

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
+use common::api::changes::JobResult;
 use common::digest::Digest;
 use common::id::{ApplicationId, Generation, TokenId, WorkspaceId, WorkspaceStub};
 use common::rights::UserRole;
@@ -259,4 +260,12 @@ pub struct Change {
     pub application: Option<String>,
     /// The description of the change.
     pub text: String,
+    /// True if it only read data or ran a command, and changed nothing that the cluster stores.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_access: bool,
+    /// The one-off command with its arguments, in which secrets are masked.
+    pub command_line: Option<String>,
+    /// The jobs that it began. Their results outlive their records.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub jobs: Vec<JobResult>,
 }

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use common::digest::Digest;
 use common::id::{ApplicationId, Generation, JobId, NodeId, RunId, WorkspaceId};
 use common::routing_table::Route;
+use common::shared::Shared;
 use common::workspace::Workspace;
 
 use crate::records::applications::PackageRecord;
@@ -151,7 +152,7 @@ impl State {
     }
 
     /// The audit log, newest last.
-    pub fn audit_log(&self) -> &VecDeque<Change> {
+    pub fn audit_log(&self) -> &VecDeque<Shared<Change>> {
         &self.changes
     }
 

@@ -4,6 +4,8 @@
 
 use std::collections::BTreeSet;
 
+use common::api::changes::JobResult;
+use common::id::JobId;
 use common::id::{ApplicationId, NodeId};
 
 use crate::records::applications::Version;
@@ -53,6 +55,34 @@ impl Transition<'_> {
                 && before.as_ref() != Some(&record.job)
             {
                 record.generation = index;
+                self.record_result(id);
+            }
+        }
+    }
+
+    /// Removes a finished job, whose result stays in the audit log.
+    pub(crate) fn forget_job(&mut self, id: JobId) {
+        // It may have ended in this same command.
+        if self.jobs.contains_key(&id) {
+            self.record_result(id);
+        }
+        self.state.jobs.remove(&id);
+    }
+
+    /// Copies the result of a finished job to the entries of the audit log that began it.
+    fn record_result(&mut self, id: JobId) {
+        let Some(job) = self.state.jobs.get(&id).map(|record| &record.job) else {
+            return;
+        };
+        if !job.state.is_final() {
+            return;
+        }
+
+        // A repeated request can return the job that is already running.
+        let recent = self.state.changes.iter_mut().rev().take_while(|change| change.at >= job.created);
+        for change in recent.filter(|change| change.jobs.iter().any(|begun| begun.id == id)) {
+            for begun in change.jobs.iter_mut().filter(|begun| begun.id == id) {
+                *begun = JobResult::of(job);
             }
         }
     }

@@ -89,6 +89,25 @@ impl LogCommand for LogIn {
             return Err(login_rejection("a token already has this secret: create another one"));
         }
 
+        let name = self.use_proof(state, now)?;
+        evict_sessions(state, &name, now);
+        let session = Session {
+            id: TokenId(index.0),
+            person: name,
+            created: now,
+            expires: self.expires,
+            last_used: Some(now),
+            address: self.address,
+            is_from_provider: matches!(self.proof, Proof::Provider(_)) && state.supports(Feature::RequiredSecondFactor),
+        };
+        state.people.sessions.insert(hash.to_owned(), session);
+        Ok(Outcome::Done)
+    }
+}
+
+impl LogIn {
+    /// Checks the proof, and uses up the code of the second factor or the statement of the provider.
+    pub(crate) fn use_proof(&self, state: &mut State, now: Timestamp) -> Result<UserName, Rejection> {
         let (name, mut user) = self.authenticate(state, now)?;
         match &self.proof {
             Proof::Provider(claims) => {
@@ -126,23 +145,9 @@ impl LogCommand for LogIn {
 
         user.last_login = Some(now);
         state.people.persons.insert(name.clone(), user);
-
-        evict_sessions(state, &name, now);
-        let session = Session {
-            id: TokenId(index.0),
-            person: name,
-            created: now,
-            expires: self.expires,
-            last_used: Some(now),
-            address: self.address,
-            is_from_provider: matches!(self.proof, Proof::Provider(_)) && state.supports(Feature::RequiredSecondFactor),
-        };
-        state.people.sessions.insert(hash.to_owned(), session);
-        Ok(Outcome::Done)
+        Ok(name)
     }
-}
 
-impl LogIn {
     /// Returns the user if the proof is still valid.
     pub(crate) fn authenticate(&self, state: &State, now: Timestamp) -> Result<(UserName, User), Rejection> {
         let by_name = state.people.persons.get(&self.person);

@@ -24,6 +24,7 @@ mod file_standby;
 mod files;
 mod final_backups;
 mod gone;
+mod history;
 mod incomplete_restores;
 mod instances;
 mod joins;

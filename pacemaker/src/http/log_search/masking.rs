@@ -22,7 +22,7 @@ use crate::http::unmasked_secrets;
 type Entries = BoxStream<'static, LogEntry>;
 
 /// The strings to mask for all releases, longest first, because one may contain another.
-pub(super) fn secrets_of(state: &State, application: &Application, sealer: &Sealer) -> Vec<String> {
+pub(in crate::http) fn secrets_of(state: &State, application: &Application, sealer: &Sealer) -> Vec<String> {
     let mut sealed = BTreeSet::new();
     for version in application.versions.values() {
         for setting in version.settings.iter() {

@@ -107,6 +107,7 @@ fn view(state: &State, application: &Application, addresses: &Addresses<'_>) -> 
         is_held_for_restore: application.restore_hold.is_some(),
         has_older_queue: application.has_older_queue,
         uses_installed_tools: toolchains::view::uses_installed_tools(state, application),
+        is_server: application.serves.is_some(),
         is_disposable: previews::is_disposable(state, application),
         condition: Some(condition::condition(state, application)),
         keep: current.map_or(&application.keep, |version| &version.spec.keep).clone(),

@@ -1,6 +1,7 @@
 //! Crons and their runs as the API shows them.
 
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::ops::Bound;
 
 use common::api::{CRON_FAILURES_SHOWN, CronRunState, CronRunView, CronTrigger, CronView, FailingCron};
@@ -9,7 +10,7 @@ use common::id::{ApplicationId, RunId};
 use common::time::Timestamp;
 use pacemaker_core::State;
 use pacemaker_core::crons::assigned::{commands_of, is_node_silent};
-use pacemaker_core::crons::specs::cron_spec;
+use pacemaker_core::crons::specs::cron_specs;
 use pacemaker_core::records::applications::Application;
 use pacemaker_core::records::crons::{CronRecord, CronRun, RunPhase};
 
@@ -90,14 +91,15 @@ pub fn crons(state: &State, application: ApplicationId, wall: Timestamp) -> Opti
     let number = application.crons_version.or(application.current);
     let version = number.and_then(|number| application.versions.get(&number));
 
-    let crons = application.crons.iter().filter_map(|(key, record)| {
-        let spec = cron_spec(application, version?, key)?;
-        // A cron without a policy is not in the current version.
-        record.policy?;
-        Some(cron_view(state, application, key, ActiveCron { record, spec }, wall))
+    let blank_record = CronRecord::default();
+    let specs: BTreeMap<_, _> = version.into_iter().flat_map(|version| cron_specs(application, version)).collect();
+    let crons = specs.iter().filter_map(|(key, spec)| {
+        let record = application.crons.get(key).unwrap_or(&blank_record);
+        // A cron without a policy is not in the current version, unless all are paused.
+        let is_listed = record.policy.is_some() || application.has_paused_crons();
+        is_listed.then(|| cron_view(state, application, key, ActiveCron { record, spec }, wall))
     });
 
-    let blank_record = CronRecord::default();
     let orphaned = application
         .added_crons
         .iter()
@@ -118,7 +120,7 @@ fn cron_view(
     ActiveCron { record, spec }: ActiveCron<'_>,
     wall: Timestamp,
 ) -> CronView {
-    let is_active = application.current.is_some() && application.stopped.is_none() && !record.suspended;
+    let is_active = application.current.is_some() && !application.has_paused_crons() && !record.suspended;
     let next =
         if is_active { next_open(record, wall, |after| spec.runspec.next_after(after, &spec.timezone)) } else { None };
 

@@ -11,6 +11,7 @@ use pacemaker_core::State;
 use pacemaker_core::certificates::hostnames;
 use pacemaker_core::node_reports::NodeReports;
 use pacemaker_core::notifications::alert::{Alert, TITLE_BYTES};
+use pacemaker_core::notifications::incidents::APPROVAL_CAUSE;
 use pacemaker_core::protection::approvals;
 use pacemaker_core::records::applications::Application;
 use pacemaker_core::records::crons::RunPhase;
@@ -106,7 +107,7 @@ fn waiting_requests(state: &State, now: Timestamp) -> impl Iterator<Item = Alert
         |ApprovalRequest { scope, view, .. }| {
             let title = format!("{} wants to {}", view.by, view.action);
             let text = format!("This waits for an approver, because {}.\n{}", view.reason, view.url);
-            Alert::new(*scope, format!("approval/{}", view.number), &title, &text).at(view.created)
+            Alert::new(*scope, format!("{APPROVAL_CAUSE}{}", view.number), &title, &text).at(view.created)
         },
     )
 }

@@ -3,9 +3,8 @@
 use std::io::{self, IsTerminal as _};
 
 use common::api::buckets::{Bucket, BucketRequest};
-use common::api::cluster_backups::{CREATE, ClusterBackupRequest};
+use common::api::cluster_backups::{CREATE, ClusterBackupRequest, DEFAULT_INTERVAL};
 use common::secret::Secret;
-use common::time::Span;
 use serde::Serialize;
 
 use super::backup::{self, RestoreLines};
@@ -15,8 +14,6 @@ use crate::connection::Connection;
 use crate::error::{CommandError, CommandResult};
 
 const ACTION: &str = "back up the cluster into its bucket";
-/// The schedule of a cluster that has none yet.
-const DEFAULT_BACKUP_INTERVAL: Span = Span::seconds(24 * 3_600);
 
 /// The result, as JSON for programs.
 #[derive(Serialize)]
@@ -103,7 +100,7 @@ async fn use_bucket(
     let request = ClusterBackupRequest {
         keeps_passphrase: false,
         passphrase: Some(passphrase.clone()),
-        every: view.every.or(Some(DEFAULT_BACKUP_INTERVAL)),
+        every: view.every.or(Some(DEFAULT_INTERVAL)),
         with_services: true,
         encrypt: Some(!arguments.no_encrypt),
     };

@@ -12,7 +12,7 @@ use project::without_suggestions;
 use super::package::Package;
 use super::plan_changes::PlanChanges;
 use super::recognition::{RecognizedProject, recognize_for_cluster};
-use super::{Deployment, Skip, needs, settings};
+use super::{Deployment, Skip, manifest_plan, needs, settings};
 use crate::connection::Connection;
 use crate::error::{CommandResult, code};
 use crate::projects::manifest::{Manifest, notice_item, plan_heading};
@@ -191,5 +191,13 @@ fn items_of(connection: &Connection, manifest: &Manifest, before: Option<&Applic
         .filter(|notice| !manifest.is_recognized() || !notice.path.is_empty())
         .map(|notice| notice_item(&manifest.path, notice));
     let missing = needs::describe_missing_variables(connection, manifest, before);
-    manifest.plan.iter().cloned().chain(notices).chain(missing).collect()
+
+    let is_first = before.is_none_or(|view| view.current.is_none());
+    let conclusions = if connection.review.is_dry_run && is_first && manifest.plan.is_empty() {
+        let file = manifest.path.file_name().unwrap_or_default().to_string_lossy();
+        manifest_plan::describe(&file, &manifest.checked.spec)
+    } else {
+        manifest.plan.clone()
+    };
+    conclusions.into_iter().chain(notices).chain(missing).collect()
 }

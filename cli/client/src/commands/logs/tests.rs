@@ -98,6 +98,7 @@ fn application(current: Option<u64>, versions: Vec<VersionView>) -> ApplicationV
         has_older_queue: false,
         condition: None,
         uses_installed_tools: false,
+        is_server: false,
         is_disposable: false,
         held_commit: None,
         warm: None,

@@ -200,7 +200,7 @@ impl Drop for SourceSnapshot {
 }
 
 fn psql_ended() -> ToolError {
-    source_error("psql has ended; its own message is above")
+    source_error("psql has ended; its own output says why")
 }
 
 fn unreadable(error: &serde_json::Error) -> ToolError {

@@ -82,11 +82,11 @@ async fn show(visitor: Visitor, (): (), _: NoQuery) -> PageResult<Page> {
 
     Ok(frame(&rights, CERTIFICATES_PATH)
         .live("hostname", html! { p { "Applications get hostnames below " code { (cluster.hostname) } "." } })
-        .fixed(hostname_form())
+        .part(hostname_form())
         .live("certificates", certificates)
-        .fixed(certificate_forms(directory))
+        .part(certificate_forms(directory))
         .live("zones", dns::zones(&zones?))
-        .fixed(dns::provider_form()))
+        .part(dns::provider_form()))
 }
 
 fn hostname_form() -> Html {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use axum::Router;
-use maud::html;
+use maud::{Html, html};
 use serde::Deserialize;
 
 use super::frame;
@@ -13,8 +13,8 @@ use crate::fields::{action, field, fields_form, optional, parse, table};
 use crate::labels::{Tone, capitalized, state, variant_label};
 use crate::page::{FormResponse, Page, form, page, redirect, sentence};
 use common::api::notifications::{
-    ADD, ChannelKind, ChannelScope, HEARTBEAT, HeartbeatRequest, LIST, MailServerRequest, NewChannel, REMOVE,
-    SET_HEARTBEAT, SET_MAIL_SERVER, TEST,
+    ADD, ChannelKind, ChannelScope, ChannelView, HEARTBEAT, HeartbeatRequest, LIST, MAIL_SERVER, MailServerRequest,
+    MailServerView, NewChannel, REMOVE, SET_HEARTBEAT, SET_MAIL_SERVER, TEST,
 };
 use common::api::{NoQuery, workspaces};
 use common::id::ChannelId;
@@ -43,7 +43,15 @@ async fn show(visitor: Visitor, (): (), _: NoQuery) -> PageResult<Page> {
     let channels = channels?;
     let workspaces = workspaces?;
     let is_admin = rights.everywhere(UserRole::Admin);
-    let may_change = rights.in_any_workspace(UserRole::Developer);
+    let is_user = rights.identity().is_person;
+    let may_change = |channel: &ChannelView| match (&channel.user, &channel.workspace) {
+        // Only its user and administrators see it.
+        (Some(_), _) => true,
+        (None, Some(stub)) => {
+            rights.in_scope(UserRole::Developer, stub, channel.application.as_ref().map(|name| name.as_str()))
+        }
+        (None, None) => rights.everywhere(UserRole::Developer),
+    };
 
     let rows = channels.iter().map(|channel| {
         html! {
@@ -58,7 +66,7 @@ async fn show(visitor: Visitor, (): (), _: NoQuery) -> PageResult<Page> {
                 Some(reason) => { (state(Tone::Bad, "Failing")) small { (sentence(reason)) } },
                 None => (state(Tone::Good, "No failures"))
             } }
-            td .actions { @if may_change {
+            td .actions { @if may_change(channel) {
                 @let question = format!("Stop notifying {}?", channel.receiver);
                 (action(&format!("{PATH}/{}/test", channel.id), "Send a test", "", &[]))
                 (action(&format!("{PATH}/{}/remove", channel.id), "Remove", &question, &[]))
@@ -69,7 +77,7 @@ async fn show(visitor: Visitor, (): (), _: NoQuery) -> PageResult<Page> {
         "channels",
         table(&["Receiver", "About", "State", ""], &rows.collect::<Vec<_>>(), "Nobody is notified of problems yet."),
     );
-    if !may_change {
+    if !is_user && !rights.in_any_workspace(UserRole::Developer) {
         return Ok(page);
     }
 
@@ -81,8 +89,8 @@ async fn show(visitor: Visitor, (): (), _: NoQuery) -> PageResult<Page> {
     let scopes = cluster_scope
         .into_iter()
         .chain(workspace_scopes)
-        .chain([("user".to_owned(), "Everything that I may see".to_owned())]);
-    let page = page.fixed(html! {
+        .chain(is_user.then(|| ("user".to_owned(), "Everything that I may see".to_owned())));
+    let page = page.part(html! {
         h2 { "Add a channel" }
         (fields_form(PATH, "Add channel", &[
             field("Kind", "kind").choice(CHANNEL_KINDS.map(|kind| (kind, capitalized(kind)))),
@@ -95,32 +103,37 @@ async fn show(visitor: Visitor, (): (), _: NoQuery) -> PageResult<Page> {
     }
 
     let monitor = visitor.get(&HEARTBEAT, (), &NoQuery {}).await?.receiver;
-    Ok(with_cluster_settings(page, monitor.as_deref()))
+    let mail_server = visitor.get(&MAIL_SERVER, (), &NoQuery {}).await?;
+    Ok(page.part(mail_server_form(&mail_server.unwrap_or_default())).part(heartbeat_form(monitor.as_deref())))
 }
 
-fn with_cluster_settings(page: Page, monitor: Option<&str>) -> Page {
-    page.fixed(html! {
+fn mail_server_form(server: &MailServerView) -> Html {
+    let password_hint = if server.user.is_some() { "It stays unless you type another." } else { "" };
+    html! {
         h2 { "Mail server" }
         (fields_form("/admin/mail-server", "Set mail server", &[
-            field("Server", "url").placeholder("smtp://mail.example.com:587").required(),
-            field("Sender", "from").placeholder("paasmaker@example.com").required(),
-            field("Username", "user"),
-            field("Password", "password").input("password"),
+            field("Server", "url").value(&server.url).placeholder("smtp://mail.example.com:587").required(),
+            field("Sender", "from").value(&server.from).placeholder("paasmaker@example.com").required(),
+            field("Username", "user").value(server.user.as_deref().unwrap_or_default()),
+            field("Password", "password").input("password").hint(password_hint),
         ]))
+    }
+}
+
+fn heartbeat_form(monitor: Option<&str>) -> Html {
+    let path = "/admin/heartbeat";
+    html! {
         h2 { "Heartbeat" }
-    })
-    .live(
-        "heartbeat",
-        html! { p .hint { @match monitor {
-            Some(host) => { "The cluster calls " (host) " every minute while it works." },
-            None => "A monitor that the cluster calls every minute notices when all machines are down.",
-        } } },
-    )
-    .fixed(fields_form(
-        "/admin/heartbeat",
-        "Set heartbeat",
-        &[field("Monitor's URL", "url").hint("Leave it empty to end the calls.")],
-    ))
+        @if let Some(host) = monitor {
+            div .inline {
+                span .hint { "The cluster calls " (host) " every minute while it works." }
+                (action(path, "End the calls", &format!("Stop calling {host}?"), &[]))
+            }
+        } @else {
+            p .hint { "A monitor that the cluster calls every minute notices when all machines are down." }
+        }
+        (fields_form(path, "Set heartbeat", &[field("Monitor's URL", "url").required()]))
+    }
 }
 
 #[derive(Deserialize)]
@@ -159,8 +172,7 @@ async fn set_mail_server(visitor: Visitor, (): (), mut server: MailServerRequest
     redirect(PATH)
 }
 
-async fn set_heartbeat(visitor: Visitor, (): (), mut heartbeat: HeartbeatRequest) -> PageResult<FormResponse> {
-    heartbeat.url.take_if(|url| url.reveal().is_empty());
+async fn set_heartbeat(visitor: Visitor, (): (), heartbeat: HeartbeatRequest) -> PageResult<FormResponse> {
     visitor.change(&SET_HEARTBEAT, (), &heartbeat).await?;
     redirect(PATH)
 }

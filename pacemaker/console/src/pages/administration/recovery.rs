@@ -28,7 +28,7 @@ async fn show(visitor: Visitor, (): (), _: NoQuery) -> PageResult<Page> {
     let report = report?;
 
     let rows: Vec<Html> = report.applications.iter().map(row).collect();
-    Ok(frame(&rights?, PATH).fixed(html! {
+    Ok(frame(&rights?, PATH).part(html! {
         h2 { "Recovery report" }
         p .hint { (report.cluster) ", " (exact(report.at)) }
         (table(&HEADINGS, &rows, "No application has a current release."))
@@ -53,7 +53,10 @@ fn row(application: &ApplicationRecovery) -> Html {
         td {
             (proof_state(application.status))
             @if let Some(proof) = application.proof {
-                small { "Recovered in " (proof.recovery_time.rounded()) " on " (exact(proof.at)) }
+                small {
+                    @if application.failed_job.is_some() { "An earlier proof recovered it in " } @else { "Recovered in " }
+                    (proof.recovery_time.rounded()) " on " (exact(proof.at))
+                }
             }
             @if let Some(every) = application.every { small { "Scheduled every " (every) } }
         }

@@ -35,7 +35,7 @@ async fn show(visitor: Visitor, (): (), query: UsageQuery) -> PageResult<Page> {
     });
     let headings = ["Application", "CPU hours", "Memory, GiB hours", "Disk, GiB hours", "Requests"];
 
-    Ok(frame(&rights?, PATH).fixed(html! {
+    Ok(frame(&rights?, PATH).part(html! {
         form .inline {
             label { "Month (UTC)" input type="month" name="month" value=(usage.month) required; }
             button { "Show" }

@@ -9,10 +9,10 @@ use serde::Deserialize;
 use super::frame;
 use crate::Console;
 use crate::api_calls::{PageResult, Visitor};
-use crate::fields::{action, field, fields_form, optional, parse, table};
-use crate::labels::non_empty;
+use crate::fields::{action, field, fields_form, invalid, optional, parse, parse_number, table};
+use crate::labels::{non_empty, time};
 use crate::page::{FormResponse, Page, form, page, redirect};
-use common::api::definitions::{UNDELETE, UndeleteRequest};
+use common::api::definitions::{DELETED, DeletedView, UNDELETE, UndeleteRequest};
 use common::api::registries::{self, NewRegistry};
 use common::api::workspaces::{CHANGE, CREATE, DELETE, LIMIT, LIST, WorkspaceChange};
 use common::api::{CreateWorkspace, NoQuery};
@@ -56,7 +56,7 @@ async fn list(visitor: Visitor, (): (), _: NoQuery) -> PageResult<Page> {
         table(&["Workspace", "Short name", ""], &rows.collect::<Vec<_>>(), "You have no workspace."),
     );
 
-    Ok(page.fixed(html! { @if rights.everywhere(UserRole::Operator) {
+    Ok(page.part(html! { @if rights.everywhere(UserRole::Operator) {
         h2 { "New workspace" }
         (fields_form(PATH, "Create", &[
             field("Name", "name").placeholder("Production").required(),
@@ -66,8 +66,9 @@ async fn list(visitor: Visitor, (): (), _: NoQuery) -> PageResult<Page> {
 }
 
 async fn show(visitor: Visitor, stub: WorkspaceStub, _: NoQuery) -> PageResult<Page> {
-    let (rights, workspaces, registries) = tokio::join!(
+    let (rights, deleted, workspaces, registries) = tokio::join!(
         visitor.rights(),
+        visitor.get(&DELETED, stub.clone(), &NoQuery {}),
         visitor.get(&LIST, (), &NoQuery {}),
         visitor.get(&registries::LIST, stub.clone(), &NoQuery {}),
     );
@@ -103,27 +104,40 @@ async fn show(visitor: Visitor, stub: WorkspaceStub, _: NoQuery) -> PageResult<P
     let registry_table =
         table(&["Registry", "Username", ""], &rows.collect::<Vec<_>>(), "Images are pulled without a login.");
 
-    let other_forms = html! {
+    let registry_form = html! {
         (fields_form(&path("registries"), "Add registry", &[
             field("Registry", "registry").placeholder("ghcr.io").required(),
             field("Mirror", "mirror").hint("Optional: the host to ask instead."),
             field("Username", "username"),
             field("Token", "password").input("password").hint("Every developer of the workspace can read it."),
         ]))
-        h2 { "Undo a deletion" }
-        (fields_form(&path("undelete"), "Bring back", &[
-            field("Deleted application", "application").required().hint("Within a week, with its data."),
-            field("Former ID", "id").hint("Optional: only if the name was used more than once."),
-        ]))
-        @if rights.everywhere(UserRole::Admin) { (limits_form(&workspace, &path("limits"))) }
     };
 
     Ok(frame(&rights, PATH)
-        .fixed(variables_heading)
+        .part(variables_heading)
         .live("variables", variables(&workspace, &path("variables")))
-        .fixed(variable_form)
+        .part(variable_form)
         .live("registries", registry_table)
-        .fixed(other_forms))
+        .part(registry_form)
+        .part(deleted_applications(&deleted?, &path("undelete")))
+        .part(html! { @if rights.everywhere(UserRole::Admin) { (limits_form(&workspace, &path("limits"))) } }))
+}
+
+fn deleted_applications(deleted: &[DeletedView], path: &str) -> Html {
+    let rows = deleted.iter().map(|application| {
+        let id = application.id.map(|id| id.to_string()).unwrap_or_default();
+        html! {
+            th scope="row" { (application.name) }
+            td { (time(application.expires)) }
+            td .actions { (action(path, "Bring back", "", &[("application", application.name.as_str()), ("id", &id)])) }
+        }
+    });
+
+    let empty = "None. A deleted application can come back with its data for a week.";
+    html! {
+        h2 { "Deleted applications" }
+        (table(&["Application", "Gone for good", ""], &Vec::from_iter(rows), empty))
+    }
 }
 
 fn limits_form(workspace: &Workspace, path: &str) -> Html {
@@ -204,8 +218,16 @@ struct VariableForm {
 
 async fn set_variable(visitor: Visitor, stub: WorkspaceStub, form: VariableForm) -> PageResult<FormResponse> {
     let name = parse(&form.name)?;
+    let workspaces = visitor.get(&LIST, (), &NoQuery {}).await?;
+    let was_secret = workspaces.iter().any(|workspace| workspace.stub == stub && workspace.secrets.contains(&name));
+    if was_secret && form.value.as_ref().is_some_and(|value| value.trim().is_empty()) {
+        return Err(invalid(format!(
+            "the secret `{name}` keeps its value: type another one, or remove it in the list"
+        )));
+    }
+
     let mut change = WorkspaceChange::default();
-    if form.secret.is_empty() {
+    if form.secret.is_empty() && !was_secret {
         change.variables.insert(name, form.value);
     } else {
         change.secrets.insert(name, form.value.map(Secret::new));
@@ -216,7 +238,7 @@ async fn set_variable(visitor: Visitor, stub: WorkspaceStub, form: VariableForm)
 }
 
 async fn set_limits(visitor: Visitor, stub: WorkspaceStub, form: BTreeMap<String, String>) -> PageResult<FormResponse> {
-    let limit = |name: &str| form.get(name).and_then(|text| non_empty(text)).map(parse::<u64>).transpose();
+    let limit = |name: &str| form.get(name).and_then(|text| non_empty(text)).map(parse_number::<u64>).transpose();
     let limits = WorkspaceLimits {
         instances: limit("instances")?,
         memory: limit("memory")?.map(|mebibytes| mebibytes.saturating_mul(1 << 20)),
@@ -231,6 +253,14 @@ async fn add_registry(visitor: Visitor, stub: WorkspaceStub, mut registry: NewRe
     registry.mirror = registry.mirror.as_deref().and_then(optional);
     registry.username = registry.username.as_deref().and_then(optional);
     registry.password.take_if(|password| password.reveal().is_empty());
+
+    let existing = visitor.get(&registries::LIST, stub.clone(), &NoQuery {}).await?;
+    let has_login =
+        existing.iter().any(|view| view.registry.to_string() == registry.registry.trim() && view.username.is_some());
+    if has_login && registry.password.is_none() {
+        return Err(invalid("the registry keeps its token: type another one, or first remove the registry"));
+    }
+
     visitor.change(&registries::ADD, stub.clone(), &registry).await?;
     redirect_to_workspace(&stub)
 }

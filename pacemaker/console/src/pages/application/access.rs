@@ -13,7 +13,7 @@ use serde::Deserialize;
 use super::{ApplicationPage, configuration};
 use crate::Console;
 use crate::api_calls::{PageResult, Visitor};
-use crate::fields::{action, field, fields_form, optional, parse_all, table};
+use crate::fields::{action, field, fields_form, joined, optional, parse_all, parse_number, table};
 use crate::labels::{Tone, state};
 use crate::page::{FormResponse, Page, form, page, redirect};
 
@@ -30,7 +30,7 @@ async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Pag
     let app = app?;
     let rules = rules?;
     if !app.may_change() {
-        return Ok(app.page("/access").fixed(html! { p .empty { "Only developers can change the access." } }));
+        return Ok(app.page("/access").part(html! { p .empty { "Only developers can change the access." } }));
     }
 
     let [password_path, maintenance_path, error_page_path] =
@@ -53,7 +53,10 @@ async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Pag
 
     let maintenance = html! {
         h2 { "Maintenance" }
-        @if rules.maintenance.is_some() {
+        @if let Some(maintenance) = &rules.maintenance {
+            @if !maintenance.allow.is_empty() {
+                p .value { "These addresses still get in: " (joined(&maintenance.allow, ", ")) "." }
+            }
             div .actions {
                 (state(Tone::Odd, "Visitors get the maintenance page"))
                 (action(&maintenance_path, "End maintenance", "", &[("end", "yes")]))
@@ -81,12 +84,12 @@ async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Pag
 
     Ok(app
         .page("/access")
-        .fixed(configuration::access_form(&visitor, &app).await?)
-        .fixed(html! { h2 { "Passwords for visitors" } })
+        .part(configuration::access_form(&visitor, &app).await?)
+        .part(html! { h2 { "Passwords for visitors" } })
         .live("passwords", table(&["Visitor", ""], &users.collect::<Vec<_>>(), "Visitors need no password."))
-        .fixed(fields_form(&password_path, "Set password", &password_fields))
+        .part(fields_form(&password_path, "Set password", &password_fields))
         .live("maintenance", maintenance)
-        .fixed(fields_form(&error_page_path, "Set error page", &error_page_fields)))
+        .part(fields_form(&error_page_path, "Set error page", &error_page_fields)))
 }
 
 fn redirect_to_access(id: ApplicationId) -> PageResult<FormResponse> {
@@ -138,7 +141,8 @@ struct ErrorPageForm {
 }
 
 async fn set_error_page(visitor: Visitor, id: ApplicationId, form: ErrorPageForm) -> PageResult<FormResponse> {
-    let change = RuleChange::ErrorPage { statuses: parse_all(&form.statuses)?, page: form.page };
+    let statuses = form.statuses.replace(',', " ").split_whitespace().map(parse_number).collect::<PageResult<_>>()?;
+    let change = RuleChange::ErrorPage { statuses, page: form.page };
     visitor.change(&rules::CHANGE, id, &change).await?;
     redirect_to_access(id)
 }

@@ -2,7 +2,7 @@
 
 use common::api::applications::LIST;
 use common::api::services::{ATTACH, AttachRequest, Origin};
-use common::api::{ApplicationFilter, NoQuery, offers};
+use common::api::{ApplicationFilter, ApplicationView, NoQuery, offers};
 use common::id::{ApplicationId, PluginName, ServiceName};
 use common::manifest::service::{FILESYSTEM, KINDS};
 use common::rights::UserRole;
@@ -11,7 +11,7 @@ use serde::Deserialize;
 
 use super::{ApplicationPage, redirect_to_job};
 use crate::api_calls::{PageResult, Refusal, Visitor};
-use crate::page::FormResponse;
+use crate::page::{FormResponse, Page};
 
 /// The services that need no offer, or are offered under their own name, with their titles.
 fn standard_kinds() -> impl Iterator<Item = (&'static str, &'static str)> {
@@ -19,28 +19,14 @@ fn standard_kinds() -> impl Iterator<Item = (&'static str, &'static str)> {
     databases.chain([(FILESYSTEM, "File storage")])
 }
 
-/// The forms that add a service.
-pub(super) async fn forms(visitor: &Visitor, app: &ApplicationPage) -> PageResult<Html> {
-    let filter = ApplicationFilter::default();
-    let (offers, applications) =
-        tokio::join!(visitor.get(&offers::LIST, (), &NoQuery {}), visitor.get(&LIST, (), &filter));
+/// The form that adds a new service.
+pub(super) async fn form(visitor: &Visitor, app: &ApplicationPage) -> Html {
+    let offers = visitor.get(&offers::LIST, (), &NoQuery {}).await;
     let offers = offers.inspect_err(|refusal| refusal.log_if_unexpected("offers")).unwrap_or_default();
-    let applications = applications?;
-
-    let mut shareable = Vec::new();
-    // Database servers that the cluster runs have no services to share.
-    let owners = applications.iter().filter(|view| view.id != app.view.id && !view.name.contains('.'));
-    for view in owners {
-        if app.rights.in_application(UserRole::Developer, view) {
-            let owned = view.services.iter().filter(|service| service.belongs_to.is_none());
-            shareable.extend(owned.map(|service| (view, &service.name)));
-        }
-    }
-
     let other_offers =
         offers.iter().filter(|offer| standard_kinds().all(|(standard, _)| standard != offer.name.as_str()));
 
-    Ok(html! {
+    html! {
         h2 { "Add a database or file storage" }
         form .fields .across method="post" action=(app.path("/services")) {
             label { "Name" input name="name" placeholder="cache" autocapitalize="none" required; }
@@ -55,8 +41,31 @@ pub(super) async fn forms(visitor: &Visitor, app: &ApplicationPage) -> PageResul
                 span .hint { "The application restarts, and finds it through its variables." }
             }
         }
-        @if !shareable.is_empty() {
-            h2 { "Use a service of another application" }
+        p { a href=(app.path("/services-of")) { "Use a service of another application" } }
+    }
+}
+
+/// The services of other applications. They have a page of their own, because it reads all applications.
+pub(super) async fn show_shareable(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Page> {
+    let filter = ApplicationFilter::default();
+    let (app, applications) = tokio::join!(ApplicationPage::of(&visitor, id), visitor.get(&LIST, (), &filter));
+    let app = app?;
+    let applications = applications?;
+
+    let is_owner = |view: &&ApplicationView| {
+        view.id != id && !view.is_server && app.rights.in_application(UserRole::Developer, view)
+    };
+    let mut shareable = Vec::new();
+    for view in applications.iter().filter(is_owner) {
+        let owned = view.services.iter().filter(|service| service.belongs_to.is_none());
+        shareable.extend(owned.map(|service| (view, &service.name)));
+    }
+
+    Ok(app.page("/data").without_updates().part(html! {
+        h2 { "Use a service of another application" }
+        @if shareable.is_empty() || !app.may_change() {
+            p .empty { "You must be a developer of this application, and of another one that has a service." }
+        } @else {
             form .inline method="post" action=(app.path("/services-of")) {
                 select name="of" aria-label="Service" {
                     @for (view, service) in &shareable {
@@ -67,7 +76,7 @@ pub(super) async fn forms(visitor: &Visitor, app: &ApplicationPage) -> PageResul
                 button { "Add" }
             }
         }
-    })
+    }))
 }
 
 #[derive(Deserialize)]

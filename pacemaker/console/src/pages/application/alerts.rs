@@ -13,7 +13,7 @@ use super::job::failure_box;
 use crate::api_calls::Visitor;
 use crate::labels::{current, time};
 use crate::output::{cause, tail};
-use crate::page::{EMPTY, advice, is_blank, sentence};
+use crate::page::{EMPTY, is_blank, sentence};
 use crate::pages::approvals;
 use crate::pages::new_application::repository::fetch_failure;
 use crate::remedies;
@@ -35,10 +35,10 @@ pub(super) async fn alerts(visitor: &Visitor, app: &ApplicationPage) -> Html {
             p .hint { "This application is protected. " a href=(app.path("/protection")) { "View its points" } }
         }
         @for warning in recipe.iter().flat_map(|recipe| recipe.warnings(wall_clock())) { p .trouble { (warning) "." } }
-        @for line in &app.view.routing { p .note { (advice(line, Some(app.view.id))) } }
+        @for line in &app.view.routing { p .note { (sentence(line)) } }
         (background_work(app))
         @for problem in app.problems.iter().filter(|problem| problem.severity == ProblemSeverity::Advice) {
-            p .hint { b { "Advice: " } (remedies::title(problem)) ". " (advice(&problem.detail, Some(app.view.id))) }
+            p .hint { b { "Advice: " } (remedies::title(problem)) ". " (sentence(&problem.detail)) }
         }
     }
 }
@@ -131,7 +131,7 @@ fn problem_box(app: &ApplicationPage, problem: &ApplicationProblem) -> Html {
         section .trouble {
             h2 { (remedies::title(problem)) @if let Some(at) = problem.at { " (" (time(at)) ")" } }
             (cause(&problem.output))
-            @if !problem.detail.is_empty() { p { (advice(&problem.detail, Some(app.view.id))) } }
+            @if !problem.detail.is_empty() { p { (sentence(&problem.detail)) } }
             (remedies::buttons(problem, &app.view, &app.rights))
             (tail(&problem.output))
         }

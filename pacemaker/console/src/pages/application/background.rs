@@ -45,7 +45,7 @@ async fn show(visitor: Visitor, id: ApplicationId, query: RunFilter) -> PageResu
         .page(TAB)
         .live("workers", workers::section(&app))
         .live("crons", crons::section(&app, &cron_views?))
-        .fixed(add_cron::section(&app))
+        .part(add_cron::section(&app))
         .live("runs", runs::section(&app, &run_views?, filter.cron.as_deref())))
 }
 

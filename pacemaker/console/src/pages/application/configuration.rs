@@ -217,7 +217,7 @@ async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Pag
         (shared_card("Files", &SHARED_SETTINGS[..1], &fields))
     };
 
-    Ok(app.page("/configuration").fixed(reviewed_form(&app, &fields, &content)))
+    Ok(app.page("/configuration").part(reviewed_form(&app, &fields, &content)))
 }
 
 async fn change_configuration(visitor: Visitor, id: ApplicationId, fields: Fields) -> PageResult<FormResponse> {

@@ -31,7 +31,7 @@ async fn show(visitor: Visitor, names: (ApplicationId, ServiceName), _: NoQuery)
     let app = ApplicationPage::of(&visitor, id).await?;
     let page = app.page("/data").with_manual("data/backups.md#restores");
     if !app.may_change() {
-        return Ok(page.fixed(html! { p .empty { "Only developers can replace data." } }));
+        return Ok(page.part(html! { p .empty { "Only developers can replace data." } }));
     }
 
     // Only a managed PostgreSQL has an archive.
@@ -55,7 +55,7 @@ async fn show(visitor: Visitor, names: (ApplicationId, ServiceName), _: NoQuery)
         )
     };
 
-    let page = page.fixed(html! {
+    let page = page.part(html! {
         h2 { "Import into " (service) }
         p .hint { "Tables and files with the same names are replaced, and everything else stays." }
         (form(
@@ -90,7 +90,7 @@ async fn show(visitor: Visitor, names: (ApplicationId, ServiceName), _: NoQuery)
         @if let Some(reason) = &archive.unavailable { p .note { (sentence(reason)) } }
     };
     let time_field = field("Time", "to").input("datetime-local").hint("In the time zone of this device.");
-    Ok(page.live("windows", windows).fixed(form("recover", "Restore this moment", time_field)))
+    Ok(page.live("windows", windows).part(form("recover", "Restore this moment", time_field)))
 }
 
 #[derive(Deserialize)]

@@ -198,12 +198,12 @@ async fn show_forms(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResu
     let app = app?;
     let page = app.titled_page("/deployments", "Deploy").with_manual("start/console.md#changing-an-application");
     if !app.may_change() {
-        return Ok(page.fixed(html! { p .empty { "Only developers can deploy." } }));
+        return Ok(page.part(html! { p .empty { "Only developers can deploy." } }));
     }
 
     let release = current(&app.view);
     let path = app.path("/rebuild");
-    Ok(page.fixed(html! {
+    Ok(page.part(html! {
         @if let Ok(repository) = &repository {
             section .card {
                 h2 { "From the repository" }

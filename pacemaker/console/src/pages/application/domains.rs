@@ -55,7 +55,7 @@ async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Pag
         return Ok(page);
     }
 
-    Ok(page.fixed(html! {
+    Ok(page.part(html! {
         h2 { "Add a domain" }
         form .fields .across method="post" action=(app.path("/domains")) {
             label {
@@ -183,7 +183,7 @@ async fn check(visitor: Visitor, id: ApplicationId, form: DomainForm) -> PageRes
     let app = ApplicationPage::of(&visitor, id).await?;
     let result = visitor.change(&CHECK, (id, domain.clone()), &()).await?;
 
-    let page = app.page("/domains").fixed(html! {
+    let page = app.page("/domains").part(html! {
         h2 { (wrapping(&domain.to_string())) }
         @match &result.missing {
             None => p { (state(Tone::Good, "The domain points to the routers.")) },

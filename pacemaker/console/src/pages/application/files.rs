@@ -133,7 +133,7 @@ async fn list(visitor: Visitor, names: (ApplicationId, ServiceName), location: L
 
     let base = app.path(&format!("/services/{service}/files"));
     let folder = Folder { base: &base, service, path: &location.path, entries: &entries, backup: None };
-    Ok(app.page("/data").without_updates().with_manual("data/kept-files.md").fixed(folder.render()))
+    Ok(app.page("/data").without_updates().with_manual("data/kept-files.md").part(folder.render()))
 }
 
 async fn download(
@@ -175,7 +175,7 @@ async fn list_backup(visitor: Visitor, names: BackupNames, location: Location) -
         }
         (folder.render())
     };
-    Ok(app.page("/data").without_updates().with_manual("data/backups.md").fixed(content))
+    Ok(app.page("/data").without_updates().with_manual("data/backups.md").part(content))
 }
 
 /// The part of a path up to and including its last slash.

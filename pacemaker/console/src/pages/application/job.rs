@@ -3,10 +3,11 @@
 use std::sync::Arc;
 
 use axum::Router;
+use common::api::changes::{self, ChangeFilter, ChangeView};
 use common::api::jobs::{self, JobView};
 use common::api::settings::{LIST, SettingFilter};
 use common::api::{JobFilter, NoQuery, VersionState, WatchQuery};
-use common::diagnosis::{Failed, diagnose, variables_to_set};
+use common::diagnosis::{Failed, diagnose, lacks_database, variables_to_set};
 use common::id::{JobId, VersionNumber};
 use common::job::{CLUSTER, Job, JobFailure, JobKind, JobState, StepName};
 use common::plan::{PlanItem, PlanItemKind};
@@ -20,8 +21,9 @@ use crate::fields::action;
 use crate::follow::output::{self, FirstOutput};
 use crate::labels::{author, current, time, wrapping};
 use crate::output::{cause, tail, viewer};
-use crate::page::review::effects;
-use crate::page::{Control, EMPTY, Page, Section, advice, control_in, page};
+use crate::page::review::{always_reviewed, effects};
+use crate::page::{EMPTY, Page, Section, page, sentence};
+use crate::pages::changes::describe_change;
 use crate::pages::jobs::{job_state, phases, title};
 use crate::pages::new_application::plan;
 use crate::tails::Log;
@@ -34,10 +36,15 @@ pub(super) fn routes() -> Router<Arc<Console>> {
 }
 
 async fn show(visitor: Visitor, id: JobId, _: NoQuery) -> PageResult<Page> {
-    let view = visitor
-        .watch(&jobs::VIEW, id, WatchQuery::at_once())
-        .await?
-        .ok_or_else(|| Refusal::new(StatusCode::NOT_FOUND, "Job not found.", "Only the most recent jobs are kept."))?;
+    let filter = ChangeFilter { job: Some(id), limit: Some(1), ..ChangeFilter::default() };
+    let (view, entries) =
+        tokio::join!(visitor.watch(&jobs::VIEW, id, WatchQuery::at_once()), visitor.get(&changes::LIST, (), &filter));
+    let entry = entries.inspect_err(|refusal| refusal.log_if_unexpected("audit log")).unwrap_or_default().pop();
+    let view = match view {
+        Ok(Some(view)) => view,
+        Err(refusal) if !refusal.is_missing() => return Err(refusal),
+        Ok(None) | Err(_) => return expired(id, entry.as_ref()),
+    };
     let job = &view.job;
     let story = &view.story;
 
@@ -76,6 +83,7 @@ async fn show(visitor: Visitor, id: JobId, _: NoQuery) -> PageResult<Page> {
                 (action(&format!("/jobs/{id}/abort"), "Cancel it", question, &[]))
             }
         }
+        @if let (JobKind::Run, Some(entry)) = (job.kind, &entry) { p { (sentence(&entry.text)) } }
     };
     let steps = html! {
         (phases(job))
@@ -89,7 +97,7 @@ async fn show(visitor: Visitor, id: JobId, _: NoQuery) -> PageResult<Page> {
     let details = html! {
         @if !story.comparison.is_empty() { details .card { summary { "Changes" } (effects(&story.comparison)) } }
         @if !story.plan.is_empty() {
-            details .card { summary { "Plan" } (plan::rows(&story.plan, Some(job.application), None)) }
+            details .card { summary { "Plan" } (plan::rows(&story.plan, None)) }
         }
     };
 
@@ -99,6 +107,19 @@ async fn show(visitor: Visitor, id: JobId, _: NoQuery) -> PageResult<Page> {
         .live("steps", steps)
         .fixed(html! { section .output { h2 { "Log of this job" } (viewer(&lines, Some(&url), "")) } })
         .live("story", details))
+}
+
+/// The page of a job of which only the entry in the audit log is left.
+fn expired(id: JobId, entry: Option<&ChangeView>) -> PageResult<Page> {
+    let not_found = || Refusal::new(StatusCode::NOT_FOUND, "Job not found.", "Only the most recent jobs are kept.");
+    let entry = entry.ok_or_else(not_found)?;
+
+    Ok(Page::new(Section::Applications, format!("Job {id}")).part(html! {
+        div .head { h1 { "Job " (id) } }
+        (describe_change(entry))
+        p .hint { (entry.scope().unwrap_or_default()) ", " (time(entry.at)) " by " (author(&entry.by)) }
+        p .empty { "Its steps and its log are no longer kept." }
+    }))
 }
 
 /// The result or the failure; empty while the job runs.
@@ -142,11 +163,11 @@ async fn result(visitor: &Visitor, app: &ApplicationPage, view: &JobView) -> Htm
                 }
                 @if let Some(steps) = &view.story.first_steps {
                     h3 { "First steps" }
-                    ol { @for step in steps.lines() { li { (advice(step, Some(job.application))) } } }
+                    ol { @for step in steps.lines() { li { (sentence(step)) } } }
                 }
             }
         }
-        @if job.failure.is_none() { (plan::notes(&view.story.findings, Some(job.application))) }
+        @if job.failure.is_none() { (plan::notes(&view.story.findings)) }
     }
 }
 
@@ -167,6 +188,7 @@ fn retry_offer(app: &ApplicationPage, earlier: &Job) -> Html {
     html! { @if has_failed && is_built && has_new_variables && !earlier.is_safe_update() && app.may_change() {
         form .note .actions method="post" action=(app.path(&format!("/versions/{number}/promote"))) {
             "The variables are saved, but the old code still runs."
+            (always_reviewed(&format!("Switch to release {number}?")))
             button .main { "Try release " (number) " again" }
         }
     } }
@@ -192,9 +214,13 @@ fn remedy(app: &ApplicationPage, job: &Job, output: &str) -> Option<(String, Vec
         return None;
     }
 
+    Some((diagnosis(app, &app.view.name, output)?, variables_to_set(output)))
+}
+
+/// The remedy that an output shows. Its commands name the application with `argument`.
+fn diagnosis(app: &ApplicationPage, argument: &str, output: &str) -> Option<String> {
     let services: Vec<_> = app.view.used_services().map(|service| service.plugin).collect();
-    let failed = Failed { application: &app.view.name, services: &services, output };
-    Some((diagnose(&failed)?, variables_to_set(output)))
+    diagnose(&Failed { application: argument, services: &services, output })
 }
 
 /// The release of a failed job, if it can be deployed again with other variables while an older release is current.
@@ -216,22 +242,14 @@ pub(super) fn failure_box(
     findings: &[PlanItem],
     more_buttons: &Html,
 ) -> Html {
-    let id = Some(app.view.id);
     let (remedy, missing_variables) = remedy(app, job, &failure.output_tail).unwrap_or_default();
-
     // `pm` stores the same remedy with the job, but its command may name the workspace.
-    let reason = remedy.split("`pm ").next().unwrap_or_default();
-    let is_remedy = |item: &PlanItem| !reason.is_empty() && item.text.starts_with(reason);
+    let with_workspace = format!("{} --workspace {}", app.view.name, app.view.workspace);
+    let stored_remedy = diagnosis(app, &with_workspace, &failure.output_tail);
+    let is_remedy =
+        |item: &PlanItem| !remedy.is_empty() && (item.text == remedy || Some(&item.text) == stored_remedy.as_ref());
     let notices = findings.iter().filter(|item| item.kind == PlanItemKind::Notice && !is_remedy(item));
-
-    let advised_control = std::iter::once(&remedy)
-        .chain(findings.iter().map(|item| &item.text))
-        .chain([&failure.message])
-        .find_map(|text| control_in(text));
-    let fix = match advised_control {
-        Some(Control { label, path }) => Control { label: format!("Open {label}"), path },
-        None => usual_fix(app, job, failure),
-    };
+    let fix = usual_fix(app, job, failure);
 
     html! {
         section .trouble {
@@ -240,13 +258,13 @@ pub(super) fn failure_box(
             @if !missing_variables.is_empty() {
                 (variables::missing_form(app, &missing_variables, release_to_retry(app, job)))
             } @else if !remedy.is_empty() {
-                p { (advice(&remedy, id)) }
+                p { (sentence(&remedy)) }
             }
-            @for item in notices { p { (advice(&item.text, id)) } }
-            p { (advice(&failure.message, id)) " " (advice(job.describe_leftovers(), id)) }
+            @for item in notices { p { (sentence(&item.text)) } }
+            p { (sentence(&failure.message)) " " (sentence(job.describe_leftovers())) }
             div .actions {
                 @if app.may_change() && missing_variables.is_empty() {
-                    a .button .main href=(app.path(&fix.path)) { (fix.label) }
+                    a .button .main href=(app.path(fix.path)) { (fix.label) }
                 }
                 @if let Some(instance) = failure.instance {
                     a .button href={ (app.path("/logs")) "?instance=" (instance) } { "View the program's log" }
@@ -272,14 +290,23 @@ pub(super) fn headline(job: &Job, failure: &JobFailure) -> String {
     headline.to_owned()
 }
 
-/// The control for what this job has changed, which most often fixes a failure without advice.
-fn usual_fix(app: &ApplicationPage, job: &Job, failure: &JobFailure) -> Control {
+/// A link to a page of the application.
+struct Link {
+    label: &'static str,
+    /// The path below the application's page.
+    path: &'static str,
+}
+
+/// The page for what this job has changed, which most often fixes its failure.
+fn usual_fix(app: &ApplicationPage, job: &Job, failure: &JobFailure) -> Link {
     let release = app.view.versions.iter().find(|release| release.id == job.version);
     let change = release.and_then(|release| release.change.as_deref());
+    let needs_database = lacks_database(&failure.output_tail);
 
     let (label, path) = match failure.step {
         _ if job.kind.is_about_data() => ("Open Data", "/data"),
         _ if job.kind == JobKind::Run => ("Open the terminal", "/terminal"),
+        _ if needs_database => ("Open Data", "/data"),
         _ if release.is_some_and(|release| !release.changed_variables.is_empty()) => {
             ("Edit the variables", "/variables")
         }
@@ -289,5 +316,5 @@ fn usual_fix(app: &ApplicationPage, job: &Job, failure: &JobFailure) -> Control 
         }
         _ => ("Deploy a fix", "/deploy"),
     };
-    Control { label: label.to_owned(), path: path.to_owned() }
+    Link { label, path }
 }

@@ -26,7 +26,7 @@ async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Pag
     let app = app?;
     let drains = drains?;
     if !app.may_change() {
-        return Ok(app.page("/log-drains").fixed(html! { p .empty { "Only developers can change the log drains." } }));
+        return Ok(app.page("/log-drains").part(html! { p .empty { "Only developers can change the log drains." } }));
     }
 
     let path = app.path("/log-drains");
@@ -43,7 +43,7 @@ async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Pag
     Ok(app
         .page("/log-drains")
         .live("drains", table(&["Receiver", ""], &rows.collect::<Vec<_>>(), empty))
-        .fixed(fields_form(&path, "Add log drain", &[address.required()])))
+        .part(fields_form(&path, "Add log drain", &[address.required()])))
 }
 
 fn redirect_to_drains(id: ApplicationId) -> PageResult<FormResponse> {

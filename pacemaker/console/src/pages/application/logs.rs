@@ -11,7 +11,6 @@ use axum::routing::get;
 use common::api::logs::LogLine;
 use common::api::{InstanceLogQuery, instances};
 use common::id::ApplicationId;
-use common::time::Span;
 use futures_util::future::join_all;
 use http::HeaderMap;
 use maud::{Html, html};
@@ -83,7 +82,7 @@ async fn show(visitor: Visitor, id: ApplicationId, filter: Filter) -> PageResult
         found.lines.sort_by_key(LogLine::position);
     }
 
-    let url = link(&app.path("/output"), &filter, ("from", &positions.write()));
+    let url = link(&app.path("/output"), &filter, &[("from", &positions.write())]);
     let empty = match (is_search, is_live) {
         _ if !found.warnings.is_empty() => "",
         (false, _) if sources.is_empty() => "No instances.",
@@ -105,39 +104,34 @@ async fn show(visitor: Visitor, id: ApplicationId, filter: Filter) -> PageResult
     Ok(page.fixed(fields(&app, &filter)).fixed(header).fixed(viewer(&lines, is_live.then_some(&url), empty)))
 }
 
-/// A link that keeps the filter, with one more parameter.
-fn link(path: &str, filter: &Filter, parameter: (&str, &str)) -> String {
+/// A link that keeps the filter, with more parameters.
+fn link(path: &str, filter: &Filter, parameters: &[(&str, &str)]) -> String {
     let query = [
         ("instance", filter.instance.as_str()),
         ("type", filter.instance_type.as_str()),
         ("q", filter.q.as_str()),
         ("show", filter.show.as_str()),
-        parameter,
     ];
-    let query: Vec<_> = query.iter().filter(|(_, value)| !value.is_empty()).collect();
+    let query: Vec<_> = query.iter().chain(parameters).filter(|(_, value)| !value.is_empty()).collect();
     format!("{path}?{}", serde_urlencoded::to_string(query).unwrap_or_default())
 }
 
 fn toolbar(app: &ApplicationPage, filter: &Filter, found: &FoundLines) -> Html {
     let page = app.path("/logs");
-    // Lines with the time of the first line may not all be on this page, so the earlier page repeats them.
-    let earlier = match (found.lines.first(), found.lines.last()) {
-        (Some(first), Some(last)) if first.time < last.time => Some(first.time.after(Span(1))),
-        (first, _) => first.map(|first| first.time),
-    };
-    let earlier = earlier.max(found.complete_from.map(|time| time.after(Span(1))));
+    let download = [("until", filter.until.as_str()), ("request", &filter.request)];
 
     html! {
         div .inline {
             @if search::is_live(filter) {
                 button .quiet type="button" data-pause hidden { "Pause" }
             } @else {
-                a .button .quiet href=(link(&page, filter, ("until", ""))) { "Newest lines" }
+                a .button .quiet href=(link(&page, filter, &[])) { "Newest lines" }
             }
-            @if let Some(until) = earlier {
-                a .button .quiet href=(link(&page, filter, ("until", &until.to_string()))) { "Earlier lines" }
+            @if let Some((until, shown)) = found.earlier_page(filter) {
+                @let end = [("until", &*until.to_string()), ("shown", &shown.to_string())];
+                a .button .quiet href=(link(&page, filter, &end)) { "Earlier lines" }
             }
-            a .button .quiet download href=(link(&app.path("/logs/download"), filter, ("until", &filter.until))) {
+            a .button .quiet download href=(link(&app.path("/logs/download"), filter, &download)) {
                 "Download"
             }
         }

@@ -4,10 +4,11 @@ use crate::page::review::always_reviewed;
 use std::sync::Arc;
 
 use axum::Router;
-use common::api::applications::{COPY, DELETE};
+use common::api::applications::{COPY, DELETE, LIST};
+use common::api::documents::{APPLY, ApplicationDocument, ApplyRequest, Document, EXPORT};
 use common::api::repositories::DISCONNECT;
-use common::api::{CopyRequest, NoQuery, definitions, workspaces};
-use common::id::{ApplicationId, WorkspaceStub};
+use common::api::{ApplicationFilter, ApplicationView, CopyRequest, NoQuery, definitions, services, workspaces};
+use common::id::{ApplicationId, ApplicationName, WorkspaceStub};
 use common::rights::UserRole;
 use common::workspace::Workspace;
 use http::StatusCode;
@@ -17,7 +18,7 @@ use serde::Deserialize;
 use super::{ApplicationPage, redirect_to_job};
 use crate::Console;
 use crate::api_calls::{PageResult, Refusal, Visitor};
-use crate::fields::field;
+use crate::fields::{field, parse};
 use crate::page::{FormResponse, Page, form, page, redirect};
 
 pub(super) fn routes() -> Router<Arc<Console>> {
@@ -37,7 +38,7 @@ async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Pag
     let workspaces = workspaces?;
     if !app.may_change() {
         let reason = html! { p .empty { "Only developers can publish this application." } };
-        return Ok(app.page("/more").fixed(reason));
+        return Ok(app.page("/more").part(reason));
     }
 
     let name = &app.view.name;
@@ -51,8 +52,14 @@ async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Pag
         .map(|service| service.name.to_string())
         .collect();
 
-    Ok(app.page("/more").fixed(html! {
-        @if app.view.current.is_some() && !targets.is_empty() { (other_workspaces(&app, &targets)) }
+    Ok(app.page("/more").part(html! {
+        @if app.view.current.is_none() {
+            p .empty { "There is no current release to publish." }
+        } @else if targets.is_empty() {
+            p .empty { "To publish this application, you need the role developer in a second workspace." }
+        } @else {
+            (other_workspaces(&app, &targets))
+        }
         @if app.may(UserRole::Operator) {
             section .card {
                 h2 { "Delete " (name) }
@@ -76,6 +83,8 @@ async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Pag
                     button .danger { "Delete " (name) }
                 }
             }
+        } @else {
+            p .hint { "Only operators can delete an application." }
         }
     }))
 }
@@ -154,10 +163,45 @@ async fn delete(visitor: Visitor, id: ApplicationId, form: DeleteForm) -> PageRe
     }
 
     if app.view.versions.is_empty() {
-        // The application was never deployed, so disconnecting its repository deletes it.
-        visitor.change(&DISCONNECT, id, &()).await?;
+        delete_undeployed(&visitor, &app.view).await?;
         return redirect("/");
     }
 
     redirect_to_job(&visitor.change(&DELETE, id, &()).await?)
+}
+
+/// Deletes an application without a release, which disappears together with the last thing that it has.
+async fn delete_undeployed(visitor: &Visitor, view: &ApplicationView) -> PageResult<()> {
+    let id = view.id;
+    let name = parse::<ApplicationName>(&view.name)?;
+    let filter = ApplicationFilter { workspace: Some(view.workspace.clone()), name: Some(view.name.clone()) };
+    let remaining = async || -> PageResult<Option<ApplicationDocument>> {
+        let Some(listed) = visitor.get(&LIST, (), &filter).await?.into_iter().find(|listed| listed.id == id) else {
+            return Ok(None);
+        };
+        if !listed.versions.is_empty() {
+            let reason = "It has got its first release in the meantime. Look at it before you delete it again.";
+            return Err(Refusal::new(StatusCode::CONFLICT, "The application was not deleted.", reason));
+        }
+        Ok(visitor.get(&EXPORT, (), &filter).await?.applications.into_values().next())
+    };
+
+    // The repository goes first, because a push would deploy it.
+    if remaining().await?.is_some_and(|definition| definition.repository.is_some()) {
+        visitor.change(&DISCONNECT, id, &()).await?;
+    }
+    for service in remaining().await?.unwrap_or_default().services.into_keys() {
+        remaining().await?;
+        visitor.change(&services::REMOVE, (id, service), &()).await?;
+    }
+    if remaining().await?.is_some() {
+        let document = Document { applications: [(name, ApplicationDocument::default())].into() };
+        visitor.change(&APPLY, (), &ApplyRequest { workspace: view.workspace.clone(), document, prune: true }).await?;
+    }
+
+    if remaining().await?.is_some() {
+        let reason = "Its services are still being deleted. Try again in a moment.";
+        return Err(Refusal::new(StatusCode::CONFLICT, "The application is not deleted yet.", reason));
+    }
+    Ok(())
 }

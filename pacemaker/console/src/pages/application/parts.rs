@@ -76,8 +76,7 @@ fn data(service: &ServiceView) -> Html {
 
 /// The time of a service's newest backup, and whether a test has restored it.
 pub(super) fn last_backup(service: &ServiceView) -> Html {
-    let backups = service.backups.iter().filter(|backup| !backup.is_replaced_data() && backup.copy.is_none());
-    let Some(last) = backups.max_by_key(|backup| backup.number) else {
+    let Some(last) = service.last_backup() else {
         return html! { @if service.belongs_to.is_none() { "No backup yet" } };
     };
 

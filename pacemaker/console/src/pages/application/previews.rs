@@ -15,7 +15,7 @@ use serde::Deserialize;
 use super::ApplicationPage;
 use super::configuration::export;
 use crate::api_calls::{PageResult, Visitor};
-use crate::fields::{action, field, fields_form, invalid, joined, parse, table};
+use crate::fields::{action, field, fields_form, invalid, joined, parse, parse_number, table};
 use crate::labels::{Tone, capitalized, state, time};
 use crate::page::{FormResponse, Page, redirect};
 
@@ -41,7 +41,7 @@ pub(super) async fn add(page: Page, visitor: &Visitor, app: &ApplicationPage, vi
         }
         (variables(app, &document, view))
     };
-    Ok(page.live("previews", previews).fixed(forms(app, &document, view)))
+    Ok(page.live("previews", previews).part(forms(app, &document, view)))
 }
 
 fn pull_request_row(app: &ApplicationPage, preview: &PreviewView) -> Html {
@@ -103,7 +103,7 @@ fn forms(app: &ApplicationPage, document: &ApplicationDocument, view: &PreviewsV
     html! {
         (fields_form(&path, "Replace in previews", &[
             field("Name", "name").required(),
-            field("Value", "value").hint("A test value for all previews. It is stored as a secret."),
+            field("Value", "value").required().hint("A test value for all previews. It is stored as a secret."),
         ]))
         @if app.may(UserRole::Operator) {
             (fields_form(&path, "Share with previews", &[
@@ -142,6 +142,10 @@ pub(super) struct PreviewsForm {
 }
 
 pub(super) async fn change(visitor: Visitor, id: ApplicationId, form: PreviewsForm) -> PageResult<FormResponse> {
+    if form.value.as_ref().is_some_and(|value| value.reveal().trim().is_empty()) {
+        return Err(invalid("the test value is empty: type one, or remove the variable from the list"));
+    }
+
     let name = form.name.as_deref().map(parse).transpose()?;
     let variable = name.map(|name| SettingChange {
         name,
@@ -159,7 +163,7 @@ pub(super) async fn change(visitor: Visitor, id: ApplicationId, form: PreviewsFo
         seed: form.seed,
         share: Vec::from_iter(form.share.as_deref().map(parse).transpose()?),
         files: form.files.map(|files| files.split(',').map(str::to_owned).collect()),
-        limit: form.limit.as_deref().map(parse).transpose()?,
+        limit: form.limit.as_deref().map(parse_number).transpose()?,
         expiry: form.expiry.as_deref().map(parse_time).transpose()?,
         sleep: None,
     };

@@ -8,6 +8,7 @@ use common::api::protection::{
     Approvers, BEGIN, END, ProtectionView, RETURN, ReturnPoint, ReturnRequest, VIEW, quoted,
 };
 use common::id::ApplicationId;
+use common::rights::UserRole;
 use maud::{Html, html};
 use serde::Deserialize;
 
@@ -16,7 +17,7 @@ use crate::Console;
 use crate::api_calls::{PageResult, Visitor};
 use crate::fields::{action, field, fields_form, joined, parse_all, reviewed_action, table};
 use crate::labels::time;
-use crate::page::{FormResponse, Page, advice, form, page, redirect, sentence};
+use crate::page::{FormResponse, Page, form, page, redirect, sentence};
 use crate::pages::approvals;
 
 pub(super) fn routes() -> Router<Arc<Console>> {
@@ -29,25 +30,30 @@ pub(super) fn routes() -> Router<Arc<Console>> {
 async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Page> {
     let app = ApplicationPage::of(&visitor, id).await?;
     let view = visitor.get(&VIEW, id, &NoQuery {}).await?;
-    let page = app.page("/protection");
-    if view.since.is_some() {
-        return Ok(page.live("protection", protected(&app, &view)));
-    }
+    let content = if view.since.is_some() { protected(&app, &view) } else { unprotected(&app) };
+    Ok(app.page("/protection").live("protection", content))
+}
 
+fn unprotected(app: &ApplicationPage) -> Html {
     let approvers = field("Approvers", "approvers")
         .hint("Names of users. Leave it empty if another application is already protected.");
-    Ok(page.fixed(html! {
+
+    html! {
         p { "With protection, whatever a token does to this application can be undone for a week. \
              Deleting it then needs an approver." }
-        (fields_form(&app.path("/protection"), "Protect", &[approvers]))
-    }))
+        @if app.may(UserRole::Operator) {
+            (fields_form(&app.path("/protection"), "Protect", &[approvers]))
+        } @else {
+            p .empty { "This application is not protected. An operator can protect it." }
+        }
+    }
 }
 
 fn protected(app: &ApplicationPage, view: &ProtectionView) -> Html {
     let rows = view.points.iter().rev().map(|point| {
         html! {
             th scope="row" { "Point " (point.number) ", " (time(point.at)) small { (sentence(&point.to_string())) } }
-            td { @for operation in &point.before { div { (advice(operation, None)) } } }
+            td { @for operation in &point.before { div { (sentence(operation)) } } }
             td { @if app.may_change() { (restore_buttons(app, point)) } }
         }
     });
@@ -67,8 +73,9 @@ fn protected(app: &ApplicationPage, view: &ProtectionView) -> Html {
             &Vec::from_iter(rows),
             "Nothing has needed a point in the last week.",
         ))
-        div .below {
-            (action(&app.path("/protection/end"), "End protection", "End the protection? This needs an approver.", &[]))
+        @if app.may(UserRole::Operator) {
+            @let question = "End the protection? This needs an approver.";
+            div .below { (action(&app.path("/protection/end"), "End protection", question, &[])) }
         }
     }
 }

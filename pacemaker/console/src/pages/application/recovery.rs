@@ -34,11 +34,11 @@ async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Pag
 
     let page = app.titled_page("/data", "Recovery").with_manual("data/proofs.md");
     let Some(recovery) = report.applications.first() else {
-        return Ok(page.fixed(html! { p .empty { "There is nothing to recover before the first deployment." } }));
+        return Ok(page.part(html! { p .empty { "There is nothing to recover before the first deployment." } }));
     };
 
     let page = page.live("recovery", card(&app, recovery));
-    Ok(if app.may_change() { page.fixed(schedule_form(&app, recovery.every)) } else { page })
+    Ok(if app.may_change() { page.part(schedule_form(&app, recovery.every)) } else { page })
 }
 
 fn card(app: &ApplicationPage, recovery: &ApplicationRecovery) -> Html {

@@ -77,12 +77,12 @@ async fn set_login(visitor: Visitor, id: ApplicationId, form: LoginForm) -> Page
         None => RehearsalLogin::from_cookie(&form.value),
     };
     visitor.change(&SET_LOGIN, id, &login.map_err(invalid)?).await?;
-    redirect(format!("/apps/{id}"))
+    redirect(format!("/apps/{id}/deploy"))
 }
 
 async fn remove_login(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<FormResponse> {
     visitor.change(&REMOVE_LOGIN, id, &()).await?;
-    redirect(format!("/apps/{id}"))
+    redirect(format!("/apps/{id}/deploy"))
 }
 
 /// The results of a job so far; none if they are no longer kept.

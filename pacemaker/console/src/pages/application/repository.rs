@@ -58,7 +58,7 @@ async fn show(visitor: Visitor, id: ApplicationId, query: FollowQuery) -> PageRe
 
     match repository {
         Ok(repository) => {
-            let page = page.live("repository", connected(&app, &repository)).fixed(html! {
+            let page = page.live("repository", connected(&app, &repository)).part(html! {
                 details .folded { summary { "Rehearse each push" } (rehearsal_form(&app, &repository)) }
                 details .folded {
                     summary { "Renew the credentials" }
@@ -249,7 +249,7 @@ async fn new_secret(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResu
         return redirect(app.path("/repository"));
     }
 
-    let page = app.page("/repository").fixed(html! {
+    let page = app.page("/repository").part(html! {
         h2 { "Deploy every push automatically" }
         p { "Add a webhook to the repository for pushes" @if connected.has_previews { " and pull requests" }
             ", with the content type " code { "application/json" } ". Copy the secret now: you will not see it again." }

@@ -16,8 +16,9 @@ use common::api::services::{
 use common::api::settings::SettingView;
 use common::api::standby::DatabaseActivity;
 use common::api::{NoQuery, NodeEntry, nodes};
+use common::application::keep;
 use common::id::{ApplicationId, ServiceName};
-use common::manifest::service::{FILESYSTEM, runs_in_image};
+use common::manifest::service::{DIRECTORIES, FILESYSTEM, runs_in_image};
 use common::node::Role;
 use common::rights::UserRole;
 use common::size::ByteSize;
@@ -31,17 +32,17 @@ use super::parts::{last_backup, title};
 use super::{ApplicationPage, activity, adding, export, moved_to, redirect_to_job, standby, test_restores, variables};
 use crate::Console;
 use crate::api_calls::{PageResult, Refusal, Visitor};
-use crate::fields::{action, empty_state, menu};
+use crate::fields::{action, empty_state, joined, menu};
 use crate::icons::service_icon;
 use crate::labels::{Tone, pluralize, state, time};
-use crate::page::{FormResponse, Page, advice, confirmation, form, page, redirect, sentence};
+use crate::page::{FormResponse, Page, confirmation, form, page, redirect, sentence};
 
 pub(super) fn routes() -> Router<Arc<Console>> {
     let service = "/apps/{application}/services/{service}";
     Router::new()
         .route("/apps/{application}/services", moved_to("/data").merge(form(adding::create)))
         .route("/apps/{application}/data", page(show))
-        .route("/apps/{application}/services-of", form(adding::share))
+        .route("/apps/{application}/services-of", page(adding::show_shareable).merge(form(adding::share)))
         .route("/apps/{application}/backup-sets", form(back_up_set))
         .route("/apps/{application}/backup-sets/restore", form(restore_set))
         .route("/apps/{application}/losses/accept", form(standby::accept_losses))
@@ -87,6 +88,7 @@ async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Pag
             @let explanation = html! { "The cluster runs them, and backs them up each day." };
             (empty_state("postgres", "No databases or kept files yet", &explanation))
         }
+        (unkept_files(&app))
         (sets(&app))
         @if app.view.current.is_some() && !app.view.services.is_empty() {
             p .hint { a href=(app.path("/recovery")) { "Prove that the application starts from its backups" } }
@@ -101,8 +103,22 @@ async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Pag
         return Ok(page);
     }
 
-    let add_forms = adding::forms(&visitor, &app).await?;
-    Ok(page.fixed(add_forms))
+    Ok(page.part(adding::form(&visitor, &app).await))
+}
+
+/// The warning about files that the application has written outside of its kept paths.
+fn unkept_files(app: &ApplicationPage) -> Html {
+    let sizes = app.view.unkept_sizes(None);
+    let items: Vec<String> = sizes.iter().map(|(path, bytes)| format!("{} to `{path}`", ByteSize(*bytes))).collect();
+
+    html! { @if !items.is_empty() { section .note {
+        p { (sentence(&format!(
+            "the application has written {}. No backup has these files, and the next deployment or restart may not \
+             keep them",
+            items.join(", "),
+        ))) }
+        @if app.may_change() { a .button href=(app.path("/configuration")) { "Edit the kept paths" } }
+    } } }
 }
 
 /// The buttons for backups of all services together, whose data then fits together.
@@ -180,10 +196,12 @@ fn service_card(
                 @if may_change {
                     form method="post" action=(path("backup")) { button .main { "Back up now" } }
                     (menu(service.name.as_str(), &rare_actions(app, service, &path)))
+                } @else if app.may_change() && service.is_used {
+                    (detach_button(service, &path))
                 }
             }
             @if let Some(reason) = &service.missing {
-                p .trouble { "The data is missing: " (advice(reason, Some(app.view.id))) }
+                p .trouble { "The data is missing: " (sentence(reason)) }
                 @if may_change {
                     @if let Some(source) = service.sources().next() {
                         form method="post" action=(path("restore")) { button { "Restore " (source.name()) } }
@@ -222,10 +240,15 @@ fn rare_actions(app: &ApplicationPage, service: &ServiceView, path: &impl Fn(&st
     }
 }
 
-/// The row with the variable in which programs find a service, and its value.
+/// The rows that say where programs find a service: its directory, or its variable with the value.
 fn connection(app: &ApplicationPage, service: &ServiceView, settings: &[SettingView]) -> Html {
     let service_settings = settings.iter().filter(|setting| setting.service.as_ref() == Some(&service.name));
     html! {
+        @if service.name.as_str() == keep::SERVICE {
+            dt { "Kept paths" } dd { code { (joined(&app.view.keep, ", ")) } }
+        } @else if service.kind.as_ref().is_some_and(|kind| kind.as_str() == FILESYSTEM) {
+            dt { "Directory" } dd { code data-copy { (DIRECTORIES) "/" (service.name) } }
+        }
         @if let Some(setting) = service_settings.min_by_key(|setting| !setting.name.as_str().ends_with("_URL")) {
             dt { "Connection" } dd { code { (setting.name) } " " (variables::value(app, setting)) }
         }
@@ -333,10 +356,7 @@ fn more_actions(service: &ServiceView, path: &impl Fn(&str) -> String, nodes: &[
                 }
             }
             @if service.is_used {
-                form method="post" action=(path("detach")) {
-                    (confirmation(&format!("Detach {} from the application? Its data is kept.", service.name)))
-                    button .quiet { "Detach" }
-                }
+                (detach_button(service, path))
             } @else {
                 form .inline method="post" action=(path("delete")) {
                     label {
@@ -348,6 +368,11 @@ fn more_actions(service: &ServiceView, path: &impl Fn(&str) -> String, nodes: &[
             }
         }
     }
+}
+
+fn detach_button(service: &ServiceView, path: &impl Fn(&str) -> String) -> Html {
+    let question = format!("Detach {} from the application? Its data is kept.", service.name);
+    action(&path("detach"), "Detach", &question, &[])
 }
 
 /// The backup, restore or move that is in progress, or the result of the last one.
@@ -363,6 +388,13 @@ fn task_status(service: &ServiceView) -> Html {
         @match (label, &service.ended) {
             (Some(label), _) => p { (state(Tone::Busy, label)) },
             (None, Some(EndedOrder { failure: Some(failure), .. })) => p .trouble { (sentence(failure)) },
+            (None, Some(EndedOrder { task: Some(OrderView::Restore), at, restored, .. })) => p {
+                (state(Tone::Good, "Restored")) " " (time(*at))
+                @if let Some(number) = restored.as_ref().and_then(|data| data.backup) { ", from backup " (number) }
+            },
+            (None, Some(EndedOrder { task: Some(OrderView::Move), at, .. })) => p {
+                (state(Tone::Good, "Moved")) " " (time(*at))
+            },
             (None, _) => {},
         }
     }

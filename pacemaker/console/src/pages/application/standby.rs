@@ -6,13 +6,14 @@ use common::api::data_copies::CopyKind;
 use common::api::losses::{ACCEPT_LOSSES, LossAcceptance};
 use common::api::standby::{DatabaseActivity, SET, StandbyRequest, TAKE_OVER};
 use common::id::{ApplicationId, ServiceName};
+use common::rights::UserRole;
 use maud::{Html, html};
 
 use super::ApplicationPage;
 use crate::api_calls::{PageResult, Visitor};
 use crate::fields::action;
 use crate::labels::{Tone, capitalized, state, time};
-use crate::page::{FormResponse, advice, confirmation, redirect, sentence};
+use crate::page::{FormResponse, confirmation, redirect, sentence};
 
 pub(super) fn section(
     app: &ApplicationPage,
@@ -60,8 +61,9 @@ pub(super) fn section(
         @if let Some(risk) = &service.risk {
             @let cost = risk.trim_end_matches(service.risk_advice.as_deref().unwrap_or_default()).trim_end();
             div .advice {
-                (advice(cost, Some(app.view.id)))
-                @if let Some(remedy) = &service.risk_advice { div { (advice(remedy, Some(app.view.id))) } }
+                (sentence(cost))
+                @if let Some(remedy) = &service.risk_advice { div { (sentence(remedy)) } }
+                @if app.rights.everywhere(UserRole::Admin) { a href="/admin/backups" { "Open the backup bucket" } }
             }
         }
     }

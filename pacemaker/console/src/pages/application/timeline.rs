@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 
 use common::api::changes::{self, ChangeFilter};
 use common::api::crons::{RUNS, RunFilter};
-use common::api::{ApplicationView, CronRunState, CronRunView, JobFilter};
+use common::api::{ApplicationView, CronRunState, CronRunView};
 use common::job::{Job, JobState};
 use common::time::Timestamp;
 use maud::{Html, html};
@@ -13,8 +13,9 @@ use super::ApplicationPage;
 use crate::api_calls::Visitor;
 use crate::labels::{Status, Tone, author, has_crashed, time};
 use crate::output::cause;
-use crate::page::{advice, folded, is_blank, sentence};
-use crate::pages::jobs::{is_retry, title, tone_of};
+use crate::page::{is_blank, sentence};
+use crate::pages::changes::{describe_change, tone};
+use crate::pages::jobs::{is_retry, job_status, title};
 
 /// The number of events to show, and to read from each source.
 pub(super) const EVENTS_SHOWN: u16 = 20;
@@ -42,26 +43,25 @@ impl TimelineEvent {
 /// Renders the newest events. `jobs` are the application's jobs, newest first.
 pub(super) async fn timeline(visitor: &Visitor, app: &ApplicationPage, jobs: &[Job]) -> Html {
     let id = app.view.id;
-    let change_filter = ChangeFilter { application: Some(id), limit: Some(EVENTS_SHOWN.into()), before: None };
+    let change_filter = ChangeFilter {
+        application: Some(id),
+        limit: Some(EVENTS_SHOWN.into()),
+        accesses: Some(false),
+        ..ChangeFilter::default()
+    };
     let run_filter = RunFilter { limit: Some(RUNS_SEARCHED), ..RunFilter::default() };
-    let with_commands = JobFilter { runs: Some(true), ..JobFilter::newest(id, RUNS_SEARCHED) };
-    let (all_jobs, changes, runs) = tokio::join!(
-        visitor.get(&common::api::jobs::LIST, (), &with_commands),
-        visitor.get(&changes::LIST, (), &change_filter),
-        visitor.get(&RUNS, id, &run_filter),
-    );
+    let (changes, runs) =
+        tokio::join!(visitor.get(&changes::LIST, (), &change_filter), visitor.get(&RUNS, id, &run_filter));
     // Changes and runs that could not be read are left out below, and the page says so.
     let is_complete = changes.is_ok() && runs.is_ok();
 
     let mut events: Vec<_> = jobs.iter().map(|job| job_event(app, job)).collect();
-    // A command that starts a job has the same time as that job, which says more. One-off commands are left out.
-    let all_jobs = all_jobs.unwrap_or_default();
-    let changes =
-        changes.into_iter().flatten().filter(|change| jobs.iter().chain(&all_jobs).all(|job| job.created != change.at));
+    // A command that starts a job has the same time as that job, which says more.
+    let changes = changes.into_iter().flatten().filter(|change| jobs.iter().all(|job| job.created != change.at));
     events.extend(changes.map(|change| TimelineEvent {
         at: change.at,
-        tone: Tone::Off,
-        text: folded(&change.text),
+        tone: tone(&change),
+        text: describe_change(&change),
         caused_by: Some(change.by),
     }));
     events.extend(crashes(&app.view));
@@ -97,7 +97,7 @@ fn job_event(app: &ApplicationPage, job: &Job) -> TimelineEvent {
     let view = &app.view;
     let version = view.versions.iter().find(|version| version.id == job.version);
     let created_version = version.filter(|version| version.created == job.created);
-    let Status { tone, label: outcome } = tone_of(job.state);
+    let Status { tone, label: outcome } = job_status(job);
 
     let text = html! {
         a .row href={ "/jobs/" (job.id) } { (title(job, Some(view))) }
@@ -114,7 +114,7 @@ fn job_event(app: &ApplicationPage, job: &Job) -> TimelineEvent {
         }
         @if let Some(failure) = &job.failure {
             @let error = cause(&failure.output_tail);
-            small { @if is_blank(&error) { (advice(&failure.message, Some(view.id))) } @else { (error) } }
+            small { @if is_blank(&error) { (sentence(&failure.message)) } @else { (error) } }
         }
     };
 

@@ -30,7 +30,7 @@ pub(super) const ALL: SettingFilter = SettingFilter { release: None, inherited: 
 pub(super) fn routes() -> Router<Arc<Console>> {
     Router::new()
         .route("/apps/{application}/variables", page(show).merge(form(change_variables)))
-        .route("/apps/{application}/settings", moved_to("/variables").merge(form(change_variables)))
+        .route("/apps/{application}/settings", moved_to("/variables"))
         .route("/apps/{application}/variables/reveal", post(reveal))
 }
 
@@ -195,22 +195,30 @@ impl Edits {
         self.0.get(name).map(|text| text.replace("\r\n", "\n")).unwrap_or_default()
     }
 
-    /// The change in a setting's row. It is compared with what the page showed, so it undoes no colleague's change.
-    fn of_row(&self, setting: &SettingView) -> Option<SettingChange> {
-        let key = key(setting);
-        let new_value = self.text(&format!("value:{key}"));
-        let is_removed = self.0.contains_key(&format!("remove:{key}"));
-        if !is_removed && new_value == self.text(&format!("was:{key}")) {
-            return None;
-        }
+    /// The changes in the rows. They are compared with what the page showed, so they undo no colleague's change.
+    fn row_changes(&self, existing: &[SettingView]) -> PageResult<Vec<SettingChange>> {
+        let mut changes = Vec::new();
+        for row in self.0.keys().filter_map(|field| field.strip_prefix("value:")) {
+            let new_value = self.text(&format!("value:{row}"));
+            let is_secret = !self.0.contains_key(&format!("was:{row}"));
+            let is_untouched =
+                if is_secret { new_value.trim().is_empty() } else { new_value == self.text(&format!("was:{row}")) };
+            let is_removed = self.0.contains_key(&format!("remove:{row}"));
+            let is_gone = !existing.iter().any(|setting| key(setting) == row);
+            if (is_removed && is_gone) || (!is_removed && is_untouched) {
+                continue;
+            }
 
-        Some(SettingChange {
-            name: setting.name.clone(),
-            instance_type: setting.instance_type.clone(),
-            value: (!is_removed).then(|| Secret::new(new_value)),
-            // The cluster knows that the new value of a secret is a secret too.
-            is_secret: false,
-        })
+            // An edit brings back a variable that a colleague has removed.
+            let (instance_type, name) = row.split_once('/').unwrap_or(("", row));
+            changes.push(SettingChange {
+                name: parse(name)?,
+                instance_type: non_empty(instance_type).map(parse).transpose()?,
+                value: (!is_removed).then(|| Secret::new(new_value)),
+                is_secret: is_secret && !is_removed,
+            });
+        }
+        Ok(changes)
     }
 
     /// The added, missing and pasted variables. A secret stays secret, and an empty value does not replace it.
@@ -240,7 +248,7 @@ impl Edits {
         let changes = entries.into_iter().filter_map(|(name, instance_type, value, checkbox)| {
             let is_same = |setting: &&SettingView| setting.name == name && setting.instance_type == instance_type;
             let was_secret = existing.iter().find(is_same).is_some_and(|setting| setting.value.is_none());
-            if was_secret && value.is_empty() {
+            if was_secret && value.trim().is_empty() {
                 return None;
             }
 
@@ -254,12 +262,11 @@ impl Edits {
 async fn change_variables(visitor: Visitor, id: ApplicationId, edits: Edits) -> PageResult<FormResponse> {
     let app = ApplicationPage::of(&visitor, id).await?;
     let existing = visitor.get(&LIST, id, &SettingFilter::default()).await?;
-    let row_changes = existing.iter().filter_map(|setting| edits.of_row(setting));
     let failed_release = non_empty(&edits.text("failed_release")).map(parse).transpose()?;
     let request = ChangeSettings {
         workspace: app.view.workspace.clone(),
         application: parse(&app.view.name)?,
-        changes: row_changes.chain(edits.additions(&existing)?).collect(),
+        changes: [edits.row_changes(&existing)?, edits.additions(&existing)?].concat(),
         retry: failed_release,
         import: None,
     };

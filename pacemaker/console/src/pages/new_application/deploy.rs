@@ -6,11 +6,11 @@ use axum::body::Body;
 use axum::extract::Path;
 use axum::response::Response;
 use common::api::applications::LIST;
-use common::api::comparison::Difference;
 use common::api::documents::{APPLY, ApplicationDocument, ApplyRequest, Document, EXPORT};
 use common::api::stories::JobStory;
 use common::api::{JobFilter, jobs};
 use common::id::{ApplicationName, JobId};
+use common::manifest::service::database;
 use common::repository::FetchError;
 use common::suggestions::VERSIONS;
 use maud::{Html, ToHtml as _, html};
@@ -18,12 +18,10 @@ use maud::{Html, ToHtml as _, html};
 use super::submission::{Deployed, FormValues, Submission};
 use super::{ANSWER_FIELD_PREFIX, Source, plan, repository};
 use crate::api_calls::{PageResult, Visitor};
-use crate::commands::{
-    ByteStream, CommandFailure, CommandResult, Outcome, Step, bytes_of, collect, read_upload, respond,
-};
+use crate::commands::{ByteStream, CommandFailure, CommandResult, Outcome, Step, bytes_of, read_upload, respond};
 use crate::fields::{invalid, joined, optional, parse};
-use crate::page::EMPTY;
 use crate::page::review::{confirm_button, effects};
+use crate::page::{EMPTY, sentence};
 use crate::start_command::{displayed_command, stored_command};
 
 /// The type that corrections apply to.
@@ -55,7 +53,8 @@ impl Submission {
 
         if self.values.has("plan") {
             let story = visitor.ask_pm::<Deployed>(self.command(visitor, file).await?).await?.story;
-            return Ok(Outcome::Show(self.show_plan(&story, &EMPTY)));
+            let leftovers = if self.values.has("update") { EMPTY } else { leftovers(&self.definition(visitor).await?) };
+            return Ok(Outcome::Show(self.show_plan(&story, &leftovers)));
         }
         if !self.values.has("update") {
             self.store_overrides(visitor).await?;
@@ -169,21 +168,24 @@ impl Submission {
         !self.values.has("update") && self.source != Source::Catalog
     }
 
+    fn is_installation(&self) -> bool {
+        !self.values.has("update") && self.source == Source::Catalog
+    }
+
     /// True for new code of a running application that `pm deploy --rehearse` accepts.
     fn can_rehearse(&self) -> bool {
         self.values.has("update") && matches!(self.source, Source::Archive | Source::Compose)
     }
 
     fn show_plan(&self, story: &JobStory, notice: &Html) -> Html {
-        let has_changes = self.values.has("update") || story.comparison.iter().any(Difference::needs_consent);
         html! {
             (notice)
             section .card {
                 h2 { "Plan" }
-                (plan::rows(&story.plan, None, self.is_correctable().then_some(self)))
-                @if has_changes { (effects(&story.comparison)) }
+                (plan::rows(&story.plan, self.is_correctable().then_some(self)))
+                (effects(&story.comparison))
                 div .actions {
-                    (confirm_button(&story.comparison, "Deploy"))
+                    (confirm_button(&story.comparison, if self.is_installation() { "Install" } else { "Deploy" }))
                     @if self.can_rehearse() { button name="rehearse" value="yes" { "Rehearse on a copy" } }
                     button name="plan" value="yes" { "Update the plan" }
                 }
@@ -192,7 +194,7 @@ impl Submission {
     }
 
     /// The command that deploys, or shows the plan.
-    async fn command(&self, visitor: &Visitor, file: ByteStream) -> PageResult<Step> {
+    async fn command(&self, visitor: &Visitor, file: ByteStream) -> CommandResult<Step> {
         let values = &self.values;
         let name = self.name.as_str();
         let mode = if values.has("plan") { "--dry-run" } else { "--yes" };
@@ -230,8 +232,7 @@ impl Submission {
             Source::Archive => deploy_files(file),
             Source::Template => {
                 let create = self.step(&["app", "new"]).option("from", values.get("template")).operands(&[name]);
-                let project = visitor.run_pm(create).await?;
-                deploy_files(bytes_of(collect(project).await?))
+                deploy_files(bytes_of(visitor.read_from_pm(create).await?))
             }
         })
     }
@@ -286,16 +287,30 @@ impl Submission {
                 .operands(&[name, "-"])
                 .with_input(bytes_of(lines))
         });
-        let database = optional(values.get("database"))
+        let service = optional(values.get("database"))
             .map(|plugin| self.step(&["service", "create"]).option("plugin", &plugin).operands(&[name, "db"]));
         let versions = optional(values.get("versions"))
             .map(|versions| self.step(&["env", "set"]).operands(&[name, &format!("{VERSIONS}={versions}")]));
 
-        for step in [variables, database, versions].into_iter().flatten() {
+        for step in [variables, service, versions].into_iter().flatten() {
             visitor.ask_pm::<serde_json::Value>(step).await?;
         }
         Ok(())
     }
+}
+
+/// Names what an earlier attempt has stored, because the deployment uses that too.
+fn leftovers(definition: &ApplicationDocument) -> Html {
+    let services = definition.services.iter().map(|(name, service)| {
+        let kind = database(service.plugin.as_str()).map_or("service", |database| database.title);
+        format!("the {kind} `{name}`")
+    });
+    let variables = definition.variables.keys().chain(&definition.secrets).map(|name| format!("the variable `{name}`"));
+
+    let all: Vec<String> = services.chain(variables).collect();
+    html! { @if !all.is_empty() {
+        p .note { (sentence(&format!("from an earlier attempt, the application already has {}", all.join(", ")))) }
+    } }
 }
 
 /// An archive with nothing but this compose file.

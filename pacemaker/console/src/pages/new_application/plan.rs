@@ -1,6 +1,5 @@
 //! The plan of a deployment as rows. The rows of a new application have fields that correct them.
 
-use common::id::ApplicationId;
 use common::manifest::service::KINDS;
 use common::plan::{PlanItem, PlanItemKind, PlanTopic};
 use maud::{Html, html};
@@ -8,7 +7,7 @@ use maud::{Html, html};
 use super::Source;
 use super::submission::Submission;
 use crate::fields::field;
-use crate::page::{EMPTY, advice, is_blank};
+use crate::page::{EMPTY, is_blank, sentence};
 
 /// The rows in their order.
 const TOPICS: [(PlanTopic, &str); 6] = [
@@ -21,7 +20,7 @@ const TOPICS: [(PlanTopic, &str); 6] = [
 ];
 
 /// The conclusions by topic, each with the file that it comes from, and then the warnings and the notices.
-pub(in crate::pages) fn rows(plan: &[PlanItem], application: Option<ApplicationId>, form: Option<&Submission>) -> Html {
+pub(in crate::pages) fn rows(plan: &[PlanItem], form: Option<&Submission>) -> Html {
     let rows = TOPICS.into_iter().filter_map(|(topic, label)| {
         let is_on_topic =
             |item: &&PlanItem| item.kind == PlanItemKind::Conclusion && item.topic.unwrap_or(PlanTopic::Other) == topic;
@@ -36,7 +35,7 @@ pub(in crate::pages) fn rows(plan: &[PlanItem], application: Option<ApplicationI
             dd {
                 @for item in items {
                     div {
-                        (without_stop(&item.text, application))
+                        (without_stop(&item.text))
                         @if let Some(file) = &item.file { " " span .tag { (file) } }
                     }
                 }
@@ -45,24 +44,24 @@ pub(in crate::pages) fn rows(plan: &[PlanItem], application: Option<ApplicationI
         })
     });
 
-    html! { dl .plan { @for row in rows { (row) } } (notes(plan, application)) }
+    html! { dl .plan { @for row in rows { (row) } } (notes(plan)) }
 }
 
 /// Formats a conclusion without a full stop, because it is not a sentence, and often ends with a command.
-fn without_stop(text: &str, application: Option<ApplicationId>) -> Html {
-    advice(&format!("{text} "), application)
+fn without_stop(text: &str) -> Html {
+    sentence(&format!("{text} "))
 }
 
 /// The warnings and the notices among these items.
-pub(in crate::pages) fn notes(items: &[PlanItem], application: Option<ApplicationId>) -> Html {
+pub(in crate::pages) fn notes(items: &[PlanItem]) -> Html {
     let of_kind = |kind| items.iter().filter(move |item| item.kind == kind);
     html! {
         @for item in of_kind(PlanItemKind::Warning) {
-            p .note { b { "Warning: " } (advice(&item.to_string(), application)) }
+            p .note { b { "Warning: " } (sentence(&item.to_string())) }
         }
         @if of_kind(PlanItemKind::Notice).next().is_some() {
             ul .effects .hint {
-                @for item in of_kind(PlanItemKind::Notice) { li { (advice(&item.to_string(), application)) } }
+                @for item in of_kind(PlanItemKind::Notice) { li { (sentence(&item.to_string())) } }
             }
         }
     }

@@ -58,7 +58,12 @@ pub(in crate::pages) async fn renew(
     id: ApplicationId,
     values: FormValues,
 ) -> PageResult<FormResponse> {
-    visitor.change(&RENEW, id, &task(&values).keys).await?;
+    let keys = task(&values).keys;
+    if keys.password.is_none() && keys.private_key.is_none() {
+        return Err(invalid("the stored credentials stay: enter a new token or a new private key to replace them"));
+    }
+
+    visitor.change(&RENEW, id, &keys).await?;
     redirect(format!("/apps/{id}/repository"))
 }
 

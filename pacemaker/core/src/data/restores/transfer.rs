@@ -1,6 +1,7 @@
 //! Exports from a service and imports into it, whose data does not go through the log.
 
 use common::id::{ApplicationId, ServiceName};
+use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use crate::log_command::{AuditMessage, LogCommand};
@@ -21,8 +22,14 @@ pub struct RecordTransfer {
 }
 
 impl LogCommand for RecordTransfer {
-    fn audit(&self, _state: &State) -> Option<AuditMessage> {
-        let action = if self.is_import { "imported data into" } else { "exported data from" };
+    fn audit(&self, state: &State) -> Option<AuditMessage> {
+        // The entry is written before the data is copied, so it cannot say that the copy has succeeded.
+        let action = match (self.is_import, state.supports(Feature::History)) {
+            (true, true) => "began an import into",
+            (false, true) => "began an export from",
+            (true, false) => "imported data into",
+            (false, false) => "exported data from",
+        };
         let text = format!("{action} `{}`", self.service);
         Some(AuditMessage::application(self.application, text))
     }

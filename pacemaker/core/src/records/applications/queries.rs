@@ -185,7 +185,7 @@ impl Application {
     }
 
     /// True while no cron fires.
-    pub(crate) fn has_paused_crons(&self) -> bool {
+    pub fn has_paused_crons(&self) -> bool {
         self.stopped.is_some() || self.update.is_some_and(|update| update.stage > UpdateStage::Preparing)
     }
 

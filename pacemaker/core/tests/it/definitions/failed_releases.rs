@@ -26,6 +26,7 @@ fn command_in_a_failed_first_release_binds_the_files_to_its_node() {
         target: VersionTarget { application: id, version: assigned.subject.version },
         instance_type: assigned.instance_type,
         node,
+        command_line: None,
         program: "setup".to_owned(),
         command: None,
     };

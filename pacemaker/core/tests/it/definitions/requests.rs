@@ -181,6 +181,7 @@ pub(super) fn one_off(world: &World, workspace: &str) -> Command {
         target: VersionTarget { application: application.id, version: application.current.unwrap() },
         instance_type: type_name("web"),
         node: *world.hearts.keys().next().unwrap(),
+        command_line: None,
         program: "sh".to_owned(),
         command: None,
     })

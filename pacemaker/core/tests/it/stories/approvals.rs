@@ -68,6 +68,28 @@ fn channels_are_told_about_a_request() {
     assert_eq!(titles(&world, channel), ["agent wants to delete the application"]);
 }
 
+/// C6
+#[test]
+fn channels_are_told_how_a_request_has_ended() {
+    for ending in ["Approved", "Rejected", "Expired"] {
+        let mut world = world_with_waiting_request(339);
+        let channel = subscribe(&mut world, Scope::Cluster);
+        record_alerts(&mut world);
+        let number = approvals::open_requests(&world.state, world.now).next().unwrap().view.number;
+        let sessions = world.state.users().sessions.len();
+
+        match ending {
+            "Approved" => drop(approve(&mut world, "laura").unwrap()),
+            "Rejected" => drop(world.apply(&Command::DecideApproval(DecideApproval { number, login: None })).unwrap()),
+            _ => world.now = world.now.after(Span::seconds(2 * 86_400)),
+        }
+        record_alerts(&mut world);
+
+        assert_eq!(titles(&world, channel)[1..], [format!("{ending}: agent wants to delete the application")]);
+        assert_eq!(world.state.users().sessions.len(), sessions);
+    }
+}
+
 #[test]
 fn correct_password_of_another_user_approves_nothing() {
     let mut world = world_with_waiting_request(332);

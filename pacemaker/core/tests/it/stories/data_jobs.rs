@@ -165,6 +165,7 @@ fn no_command_runs_and_no_version_goes_live_while_files_are_replaced() {
         target: VersionTarget { application: SHOP, version: current.number },
         instance_type: current.spec.instance_types[0].name.clone(),
         node,
+        command_line: None,
         program: "import".to_owned(),
         command: None,
     });

@@ -17,6 +17,7 @@ pub(super) fn run(target: VersionTarget, node: NodeId) -> Command {
         target,
         instance_type: hello(1).instance_types[0].name.clone(),
         node,
+        command_line: None,
         program: "sleep".to_owned(),
         command: Some(Sealed("sealed".to_owned())),
     })

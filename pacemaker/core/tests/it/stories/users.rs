@@ -88,7 +88,7 @@ fn workspace_keeps_the_audit_log_of_a_deleted_application() {
     let audit_lines = |role: UserRole, scope: Scope| {
         let can_see =
             |state: &pacemaker_core::State, needed, location| role >= needed && scopes::covers(state, scope, location);
-        changes::changes(&world.state, ChangeFilter::default(), 10, can_see)
+        changes::changes(&world.state, &ChangeFilter::default(), 10, can_see)
             .into_iter()
             .map(|change| {
                 let name = change.application.unwrap_or_default();
@@ -116,7 +116,7 @@ fn audit_entry_names_the_application_that_it_created() {
 
     let application = *world.state.applications().keys().next().unwrap();
     let filter = ChangeFilter { application: Some(application), ..ChangeFilter::default() };
-    let changes = changes::changes(&world.state, filter, 10, |_, _, _| true);
+    let changes = changes::changes(&world.state, &filter, 10, |_, _, _| true);
     let names: Vec<_> = changes.iter().map(|change| change.application.as_deref()).collect();
     assert_eq!(names, [Some("shpo")]);
 }

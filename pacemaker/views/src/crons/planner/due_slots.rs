@@ -182,9 +182,10 @@ fn is_sleeping_preview(state: &State, application: &Application) -> bool {
 /// True for a cron with `wake: false` whose type sleeps. It still runs once a day, because such a cron may install
 /// security updates. Each application has its own time for that, so that they do not all wake at once.
 fn lets_type_sleep(state: &State, due: &DueCron<'_>) -> bool {
-    let Some(version) = due.application.current_version().filter(|_| due.lets_sleep) else {
+    if !due.lets_sleep {
         return false;
-    };
+    }
+    let Some(version) = due.application.current_version() else { return false };
     let of_type = Vec::from_iter(state.instances_of(version).filter(|own| own.instance_type == due.cron.instance_type));
     let is_type_asleep = !of_type.is_empty() && of_type.iter().all(|instance| is_asleep(state, instance));
 

@@ -80,7 +80,7 @@ impl Session {
         sql: &str,
         mut take_row: impl FnMut(&[u8]) -> Result<(), ToolError>,
     ) -> Result<(), ToolError> {
-        let ended = || failed("mysql has ended; its own message is above");
+        let ended = || failed("mysql has ended; its own output says why");
         self.is_busy = true;
         let input = self.client.stdin.as_mut().ok_or_else(ended)?;
         input.write_all(format!("{sql};\nSELECT '{END}';\n").as_bytes()).map_err(|_| ended())?;

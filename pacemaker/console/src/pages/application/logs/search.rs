@@ -1,13 +1,16 @@
 //! The searches of the Logs page.
 
+use std::collections::VecDeque;
+
 use axum::body::Body;
 use axum::extract::{Path, Query};
 use axum::response::{IntoResponse as _, Response};
 use common::api::logs::{LogEntry, LogLine, LogSearch};
 use common::id::{ApplicationId, InstanceId};
-use common::time::Timestamp;
+use common::time::{Span, Timestamp};
 use futures_util::{StreamExt as _, TryStreamExt as _};
 use http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
+use pacemaker_client::LogEntries;
 
 use crate::api_calls::{PageResult, Refusal, Visitor};
 use crate::follow::Filter;
@@ -26,6 +29,8 @@ pub(super) struct FoundLines {
     pub(super) lines: Vec<LogLine>,
     /// If only the last lines of each instance were read, the time from which none are left out.
     pub(super) complete_from: Option<Timestamp>,
+    /// True if these are all of the newest lines up to the end of the page, in the order of a search.
+    is_newest: bool,
     /// The logs that are missing, and why.
     pub(super) warnings: Vec<String>,
 }
@@ -81,34 +86,72 @@ pub(super) async fn find(visitor: &Visitor, id: ApplicationId, filter: &Filter) 
     let mut found = FoundLines::default();
     let mut search = search_of(filter)?;
 
-    if let Some(request) = request_id(filter) {
-        let around = LogSearch { request: Some(request.to_owned()), ..LogSearch::default() };
-        match found.add(visitor, id, &around).await {
-            // The typed text only looked like the ID of a request.
-            Err(refusal) if refusal.is_missing() && filter.request.is_empty() => {}
-            Err(refusal) => return Err(refusal),
-            Ok(()) => return Ok(found),
-        }
+    if let Some(entries) = around_request(visitor, id, filter).await? {
+        found.add(entries, RESULTS_MAX).await;
+        return Ok(found);
     }
 
     if let Some(at) = time(&filter.at) {
         let before = LogSearch { until: Some(at), tail: Some(LINES_BEFORE), ..search.clone() };
-        found.add(visitor, id, &before).await?;
+        found.add(visitor.search_logs(id, &before).await?, LINES_BEFORE).await;
         found.warnings.clear();
         search.since = Some(at);
-    } else {
-        search.tail = Some(RESULTS_MAX);
+        found.add(visitor.search_logs(id, &search).await?, RESULTS_MAX).await;
+        return Ok(found);
     }
-    found.add(visitor, id, &search).await?;
 
+    // A millisecond can have more lines than a page, so a time alone cannot say where the page ends.
+    let mut last_lines = Vec::new();
+    if let Some(until) = search.until
+        && filter.shown > 0
+    {
+        let millisecond = Timestamp(until.0.saturating_sub(1));
+        let entries = visitor.search_logs(id, &LogSearch { since: Some(millisecond), ..search.clone() }).await?;
+        last_lines = lines_before_last(entries, filter.shown).await;
+        search.until = Some(millisecond);
+    }
+
+    search.tail = Some(RESULTS_MAX);
+    found.add(visitor.search_logs(id, &search).await?, RESULTS_MAX).await;
+    found.lines.extend(last_lines);
+    found.lines.drain(..found.lines.len().saturating_sub(RESULTS_MAX as usize));
+    found.is_newest = true;
     Ok(found)
+}
+
+/// The lines around the request that a filter names. None if it names none.
+async fn around_request(visitor: &Visitor, id: ApplicationId, filter: &Filter) -> PageResult<Option<LogEntries>> {
+    let Some(request) = request_id(filter) else {
+        return Ok(None);
+    };
+
+    match visitor.search_logs(id, &LogSearch { request: Some(request.to_owned()), ..LogSearch::default() }).await {
+        // The typed text only looked like the ID of a request.
+        Err(refusal) if refusal.is_missing() && filter.request.is_empty() => Ok(None),
+        entries => entries.map(Some),
+    }
+}
+
+/// A page of the lines that come before the last `skipped` ones. Warnings come again with the search that follows.
+async fn lines_before_last(mut entries: LogEntries, skipped: usize) -> Vec<LogLine> {
+    let mut lines = VecDeque::new();
+    while let Some(entry) = entries.next().await {
+        if let Ok(LogEntry::Line(line)) = entry {
+            lines.push_back(*line);
+        }
+        if lines.len() > skipped.saturating_add(RESULTS_MAX as usize) {
+            lines.pop_front();
+        }
+    }
+
+    lines.truncate(lines.len().saturating_sub(skipped));
+    lines.into()
 }
 
 impl FoundLines {
     /// Adds the first lines of a search.
-    async fn add(&mut self, visitor: &Visitor, id: ApplicationId, search: &LogSearch) -> PageResult<()> {
-        let mut entries = visitor.search_logs(id, search).await?;
-        let max = self.lines.len() + RESULTS_MAX as usize;
+    async fn add(&mut self, mut entries: LogEntries, count: u32) {
+        let max = self.lines.len() + count as usize;
         while self.lines.len() < max {
             match entries.next().await {
                 Some(Ok(LogEntry::Line(line))) => self.lines.push(*line),
@@ -117,7 +160,18 @@ impl FoundLines {
                 None => break,
             }
         }
-        Ok(())
+    }
+
+    /// The values of `until` and `shown` for the page before these lines. It may repeat lines, but never skips one.
+    pub(super) fn earlier_page(&self, filter: &Filter) -> Option<(Timestamp, usize)> {
+        let first = self.lines.first()?.time;
+        let until = self.complete_from.unwrap_or(first).after(Span(1));
+        if !self.is_newest {
+            return Some((until, 0));
+        }
+
+        let shown_before = if time(&filter.until) == Some(until) { filter.shown } else { 0 };
+        Some((until, shown_before.saturating_add(self.lines.iter().take_while(|line| line.time == first).count())))
     }
 }
 
@@ -129,7 +183,10 @@ pub(super) async fn download(
 ) -> PageResult<Response> {
     let name = ApplicationPage::of(&visitor, id).await?.view.name;
     let search = search_of(&filter)?;
-    let entries = visitor.search_logs(id, &search).await?;
+    let entries = match around_request(&visitor, id, &filter).await? {
+        Some(entries) => entries,
+        None => visitor.search_logs(id, &search).await?,
+    };
 
     let lines = entries.map_ok(|entry| match entry {
         LogEntry::Line(line) => format!("{} {} | {}\n", line.time, line.source(), line.line),
