@@ -52,9 +52,10 @@ impl Manual {
             .flat_map(|(path, page)| page.split("\n## ").map(move |text| Section { path, text }))
             .map(|section| {
                 let lowercase = section.text.to_lowercase();
+                let heading = lowercase.lines().next().unwrap_or_default();
                 RankedSection {
                     words_in_text: Reverse(count(&lowercase)),
-                    words_in_title: Reverse(count(section.path) + count(lowercase.lines().next().unwrap_or_default())),
+                    words_in_title: Reverse(count(section.path).saturating_add(count(heading))),
                     length: section.text.len(),
                     section,
                 }

@@ -28,6 +28,7 @@ UNDRAIN = "pm node undrain $node"
 
 USERS = [
     request("POST /v1/people", INVITATION, prepare=[make_secrets]),
+    request("POST /v1/invitations/user", '{"invitation": "invitation$n"}', prepare=SIGN_UP[:-1]),
     request("POST /v1/sessions", FIRST_LOGIN, prepare=SIGN_UP[:-1]),
     command("PUT /v1/roles", "pm user role user$n viewer", prepare=SIGN_UP),
     command("DELETE /v1/people/{person}", "pm user remove user$n --yes", prepare=SIGN_UP),

@@ -118,7 +118,8 @@ function listen(url, events) {
         act(event.data, () => { source.close(); source = { readyState: 0, close() {} }; });
       });
     }
-    source.addEventListener("reload", () => location.reload());
+    // The page is gone. If its own form has deleted it, that form knows where to continue.
+    source.addEventListener("reload", () => { if (!document.querySelector("[aria-busy=true]")) location.reload(); });
   };
   document.addEventListener("visibilitychange", () => {
     if (document.hidden && source) { source.close(); source = null; } else { open(); }

@@ -305,6 +305,7 @@ fn is_public(method: &Method, path: &str) -> bool {
         "POST /v1/join",
         "GET /v1/provider",
         "POST /v1/sessions",
+        "POST /v1/invitations/user",
         // An approver sends the credentials of a login.
         "POST /v1/approvals/1",
         // A hook presents its signature.

@@ -21,7 +21,7 @@ pub fn masked_command_line(command: &[String], known: &[String]) -> String {
         let text = name.as_str();
         // The clients of MySQL and others take the value in the same word as the option.
         if let Some(option) = SHORT_OPTIONS.into_iter().find(|option| text.starts_with(option)) {
-            return Some(name.start() + option.len());
+            return Some(name.start().saturating_add(option.len()));
         }
         (is_secret_name(text) || INTRODUCTIONS.contains(&&*text.to_lowercase())).then(|| name.end())
     });

@@ -23,7 +23,7 @@ const NOT_FORMS: [&str; 3] = [
     // forms/account.mjs
     "/sign-out",
     "/invitation/user",
-    // day.mjs
+    // first-day.mjs
     "/apps/{application}/variables/reveal",
 ];
 

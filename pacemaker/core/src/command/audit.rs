@@ -7,7 +7,7 @@ use common::id::{ApplicationName, JobId, WorkspaceStub};
 use common::protocol::Feature;
 use common::time::{Span, Timestamp};
 
-use crate::command::Command;
+use crate::command::{Command, RecordTransfer};
 use crate::limits::{CHANGES_MAX, CHANGES_MIN, COMMAND_LINE_MAX_BYTES};
 use crate::log_command::AuditMessage;
 use crate::lookups::scopes::{deployment_scope, scope_names};
@@ -40,10 +40,7 @@ pub(crate) fn draft_change(
     let AuditMessage { scope, text, is_private, creates } = command.audit(state)?;
     let (workspace, application) = scope_names(state, scope);
 
-    let command_line = match command {
-        Command::StartRun(run) => run.command_line.as_deref(),
-        _ => None,
-    };
+    let command_line = if let Command::StartRun(run) = command { run.command_line.as_deref() } else { None };
 
     let change = Change {
         index: ctx.index,
@@ -64,14 +61,14 @@ pub(crate) fn draft_change(
 
 /// True for a command that is only in the audit log because somebody got access to something.
 const fn is_access(command: &Command) -> bool {
-    match command {
-        Command::RecordTransfer(transfer) => !transfer.is_import,
-        Command::StartRun(_)
-        | Command::RevealVariable(_)
-        | Command::RevealCredentials(_)
-        | Command::RecordClusterDownload(_) => true,
-        _ => false,
-    }
+    matches!(
+        command,
+        Command::RecordTransfer(RecordTransfer { is_import: false, .. })
+            | Command::StartRun(_)
+            | Command::RevealVariable(_)
+            | Command::RevealCredentials(_)
+            | Command::RecordClusterDownload(_)
+    )
 }
 
 /// Adds the entry of a command that has been applied.

@@ -25,8 +25,14 @@ impl JobGroup {
             _ if !state.supports(Feature::History) => Self::Releases,
             JobKind::Run => Self::Commands,
             JobKind::Rehearse => Self::Rehearsals,
-            kind if kind.is_about_data() => Self::Data,
-            _ => Self::Releases,
+            JobKind::Backup | JobKind::Restore | JobKind::Move => Self::Data,
+            JobKind::Deploy
+            | JobKind::Promote
+            | JobKind::Rollback
+            | JobKind::Start
+            | JobKind::Stop
+            | JobKind::Deregister
+            | JobKind::Delete => Self::Releases,
         }
     }
 }

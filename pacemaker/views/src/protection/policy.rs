@@ -68,7 +68,7 @@ const POLICIES: &[(Policy, &[(&str, &str)])] = &[
         losses [ACCEPT_LOSSES]
         moves [START REBALANCE]
         nodes [DRAIN UNDRAIN STOP_WORKERS]
-        notifications [TEST HEARTBEAT SET_HEARTBEAT]
+        notifications [TEST HEARTBEAT SET_HEARTBEAT MAIL_SERVER]
         offers [CHECK]
         packages [LOOK_UP UPLOAD ASSEMBLE PARTS_SUPPORT STORE_PARTS]
         protection [BEGIN REJECT]

@@ -7,13 +7,12 @@ import { api, base, deployShop, directory, eventually, exercise, modules, pm, st
 const bucket = JSON.parse(process.argv[5]);
 const SERVICE = "/apps/{application}/services/{service}";
 const FILES = "services:\n  - {name: files, plugin: paasmaker.service.filesystem}\n";
-/// Makes the shop run a statement twice a second.
-const repeating = (statement) => `import threading, time
-def repeat():
+const TICKS = `import threading, time
+def tick():
     while True:
-        ${statement}
+        print('tick', time.time(), flush=True)
         time.sleep(0.5)
-threading.Thread(target=repeat, daemon=True).start()
+threading.Thread(target=tick, daemon=True).start()
 `;
 /// A worker that ignores the signal to stop.
 const WORKER = `  - name: worker
@@ -27,6 +26,12 @@ const view = async (name) => (await api("GET", `/v1/applications?name=${name}`))
 const files = async () => (await view("shop")).services[0];
 const hearts = async () => (await api("GET", "/v1/nodes")).map((entry) => entry.node ?? entry).filter((node) => node.description.roles.includes("heart"));
 const liveNode = async () => (await files()).copies.find((copy) => copy.kind === "live").nodes[0];
+const agentOf = (node) => Number(readFileSync(`${directory}/cluster/${node.description.name}/lock`, "utf8"));
+
+async function homeOfFiles() {
+  const id = await liveNode();
+  return (await hearts()).find((node) => node.id === id);
+}
 
 /// C23
 async function backUpCluster(page) {
@@ -67,13 +72,12 @@ async function drain(page) {
 }
 
 async function failNode(page, shop) {
-  const id = await liveNode();
-  const home = (await hearts()).find((node) => node.id === id);
+  const home = await homeOfFiles();
   const logs = await page.context().newPage();
-  await logs.goto(`${base}${await deployShop("clock", "    quantity: 3\n", repeating("print('tick', time.time(), flush=True)"))}/logs`);
+  await logs.goto(`${base}${await deployShop("clock", "    quantity: 3\n", TICKS)}/logs`);
   const ticks = async () => (await logs.locator(".log").textContent()).match(/tick \S+/g) ?? [];
 
-  const agent = Number(readFileSync(`${directory}/cluster/${home.description.name}/lock`, "utf8"));
+  const agent = agentOf(home);
   process.kill(agent, "SIGSTOP");
   await page.goto(`${base}/machines`);
   await page.getByRole("heading", { name: `Node ${home.id} (${home.description.name}) is down` }).waitFor({ timeout: 120000 });
@@ -86,16 +90,25 @@ async function failNode(page, shop) {
   await exercise(page, `${SERVICE}/takeover`, { path: `${shop}/data`, button: "Take over", says: /take over|Ordered/, logs: /take over/ });
   await eventually(async () => assert.notEqual(await liveNode(), home.id));
   assert.equal(await eventually(() => pm("run", "shop", "--", "cat", "/data/files/a.txt"), 120000), "first\n");
-
-  // The node returns with the writes that the standby lacks.
   process.kill(agent, "SIGCONT");
+}
+
+/// A takeover that nobody has confirmed leaves a loss to accept.
+async function loseNode(page, shop) {
+  await pm("service", "standby", "shop", "files", "--automatic");
+  await page.goto(`${base}${shop}/data`);
+  await page.locator(".state.good", { hasText: "Standby" }).waitFor({ timeout: 120000 });
+  const home = await homeOfFiles();
+  await eventually(async () => assert.doesNotMatch(await pm("cluster", "what-if", "lose", `${home.id}`), /pm service takeover/), 120000);
+
+  process.kill(agentOf(home), "SIGKILL");
+
   await exercise(page, "/apps/{application}/losses/accept", { path: shop, button: "Accept the loss", logs: /accepted the losses/ });
-  process.kill(agent, "SIGKILL");
   await exercise(page, "/machines/{node}/remove", { path: `/machines/${home.id}`, button: "Remove", opens: "Add a node", logs: /removed/ });
 }
 
 await story(async (page) => {
-  const shop = await deployShop("shop", FILES, repeating("open('/data/files/orders', 'a').write('x')"));
+  const shop = await deployShop("shop", FILES);
   await pm("run", "shop", "--", "sh", "-c", "echo first >/data/files/a.txt");
-  for (const steps of [backUpCluster, moveAndCopy, drain, failNode]) await steps(page, shop);
+  for (const steps of [backUpCluster, moveAndCopy, drain, failNode, loseNode]) await steps(page, shop);
 });

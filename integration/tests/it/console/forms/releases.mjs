@@ -80,7 +80,7 @@ async function operate(page, shop) {
   await pm("scale", "shop", "web=1");
 
   await exercise(page, "/apps/{application}/restart", { path: shop, button: "Restart", job: "done", logs: /restarted/ });
-  await pm("cron", "add", "shop", "clean", "0 0 29 2 *", "--", "true");
+  await pm("cron", "add", "shop", "clean", "0 0 29 2 *", "--command", "true");
   await exercise(page, "/apps/{application}/stop", { path: shop, button: "Stop", job: "done", logs: /stopped/ });
   // C17
   await follow(page, "Workers and crons");

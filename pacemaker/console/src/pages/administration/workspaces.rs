@@ -255,8 +255,7 @@ async fn add_registry(visitor: Visitor, stub: WorkspaceStub, mut registry: NewRe
     registry.password.take_if(|password| password.reveal().is_empty());
 
     let existing = visitor.get(&registries::LIST, stub.clone(), &NoQuery {}).await?;
-    let has_login =
-        existing.iter().any(|view| view.registry.to_string() == registry.registry.trim() && view.username.is_some());
+    let has_login = existing.iter().any(|view| view.registry == registry.registry.trim() && view.username.is_some());
     if has_login && registry.password.is_none() {
         return Err(invalid("the registry keeps its token: type another one, or first remove the registry"));
     }
