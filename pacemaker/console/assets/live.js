@@ -49,11 +49,19 @@ function swap(old, next) {
   prepare(next);
   for (const form of [...old.querySelectorAll("form")].filter(isEdited)) findForm(next, keyOf(form))?.replaceWith(form);
 
+  const isResultShown = result && isOnScreen(result.message);
   old.replaceWith(next);
   centerTabs(next);
   (active.isConnected ? active : focus)?.focus({ preventScroll: true });
   filter();
   placeResult();
+  // A part that grows must not push the result off the screen.
+  if (isResultShown && !isOnScreen(result.message)) result.message.scrollIntoView({ block: "nearest" });
+}
+
+function isOnScreen(inner) {
+  const { top, bottom } = inner.getBoundingClientRect();
+  return bottom > 0 && top < innerHeight;
 }
 
 function prepare(part) {

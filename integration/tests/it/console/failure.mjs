@@ -1,7 +1,7 @@
 // A release lacks a variable. Its page leads with the error, and with the field that fixes it.
 import assert from "node:assert/strict";
 import { jobEnds, openTab, setVariable } from "./application.mjs";
-import { accept, follow, inspect, press, screensAbove, submit, tell } from "./browser.mjs";
+import { accept, confirm, follow, inspect, screensAbove, submit, tell } from "./browser.mjs";
 
 const [, , modules, pictures, base, invitation] = process.argv;
 
@@ -51,7 +51,7 @@ async function fixOnVariablesPage(page) {
   await follow(page, "catalog");
   await setVariable(page, "MAIL_FROM", "shop@example.com");
   await jobEnds(page, "done");
-  await press(page, "Try release 2 again");
+  await confirm(page, "Try release 2 again");
   await page.getByRole("heading", { name: "Deployment of release 4" }).waitFor();
   await jobEnds(page, "done");
 }

@@ -249,8 +249,10 @@ class Form {
       await route.continue();
     });
 
+    // A page cannot be read while it waits for the next one, and only a form of the entrance makes it wait.
+    const isEntrance = await this.page.locator(".entrance").count() > 0;
     await this.enter();
-    if (await this.page.locator("dialog").count() === 0) await this.page.keyboard.press("Enter");
+    if (isEntrance || await this.page.locator("dialog").count() === 0) await this.page.keyboard.press("Enter");
     release();
     await this.confirmAll();
     await this.page.unroute(isAction);

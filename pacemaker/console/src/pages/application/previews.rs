@@ -22,11 +22,20 @@ use crate::page::{FormResponse, Page, redirect};
 /// Adds the section to the page.
 pub(super) async fn add(page: Page, visitor: &Visitor, app: &ApplicationPage, view: &PreviewsView) -> PageResult<Page> {
     let document = export(visitor, app).await?;
-    let rows: Vec<_> = view.pull_requests.iter().map(|preview| pull_request_row(app, preview)).collect();
 
     let previews = html! {
         h2 { "Previews" }
-        (table(&["Pull request", "State", "Last used", "Data", "Migrations", ""], &rows, "No pull request is open."))
+        @if view.pull_requests.is_empty() {
+            p .empty { "No pull request is open." }
+        } @else {
+            table .rows {
+                thead { tr {
+                    th { "Pull request" } th { "State" } th .wide { "Last used" } th .wide { "Data" }
+                    th { "Migrations" } th { span .unseen { "Actions" } }
+                } }
+                tbody { @for preview in &view.pull_requests { tr { (pull_request_row(app, preview)) } } }
+            }
+        }
         p .hint {
             "There are at most " (view.limit) ", and each is removed after " (view.expiry) " without a push or a visit. "
             @if let Some(command) = &document.preview_scrub { "Production's data is scrubbed by " code { (command) } ". " }

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use common::id::{ApplicationId, Generation, NodeId, WorkspaceStub};
+use common::protocol::ProtocolVersion;
 use common::repository::Fetched;
 use pacemaker_core::command::{Command, ConnectRepository, RecordFetch};
 use pacemaker_core::data::backups::BackupTask;
@@ -37,7 +38,8 @@ fn a_restore_does_not_resolve_a_failed_backup() {
 
 #[test]
 fn pruning_its_job_does_not_resolve_a_failed_deployment() {
-    let mut world = World::new(312, 1);
+    // Before protocol 8, commands and deployments share one limit.
+    let mut world = World::with_protocol(ProtocolVersion(7), 312, 1);
     let target = world.deploy_ok(&hello(1));
     let channel = subscribe(&mut world, Scope::Cluster);
     fail_to_deploy(&mut world);
