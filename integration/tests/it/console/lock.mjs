@@ -24,7 +24,11 @@ await tell(modules, pictures, async (open) => {
   await press(alert, "End session");
   await page.locator("dialog button.main").evaluate((button) => {
     button.click();
-    window.replace(document.getElementById("locks").outerHTML);
+    const next = document.getElementById("locks").cloneNode(true);
+    next.dataset.hash = "changed";
+    window.receivePart(next.outerHTML);
+    const parts = [...document.querySelectorAll("main > .part[id]")].map((part) => part.id);
+    return window.finishUpdate(JSON.stringify({ parts, seen: Number(document.querySelector("#locks form").dataset.seen) }));
   });
   await alert.waitFor({ state: "detached" });
   await page.getByRole("heading", { name: "Slow sessions" }).waitFor({ state: "detached" });

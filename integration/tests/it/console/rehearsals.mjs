@@ -35,7 +35,7 @@ await tell(modules, pictures, async (open) => {
   await page.getByText("Let rehearsals log in").click();
   await inspect(page, modules, "-login");
   await submit(page, { "Cookie or value": "session=0123456789" }, "Store the login");
-  await page.locator(".timeline").getByText(/stored the login for rehearsals/i).waitFor();
+  await page.getByText("Stored the login for rehearsals.").waitFor();
 
   await follow(page, "Deploy");
   const buffer = execFileSync("tar", ["czC", harmless, "."]);

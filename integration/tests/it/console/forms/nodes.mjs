@@ -14,11 +14,10 @@ def tick():
         time.sleep(0.5)
 threading.Thread(target=tick, daemon=True).start()
 `;
-/// A worker that ignores the signal to stop.
+/// A worker that handles the signal to stop, but never finishes.
 const WORKER = `  - name: worker
     standalone: true
     quantity: 3
-    stop: {grace: 10m}
     runtime: {plugin: paasmaker.runtime.shell, version: 1, parameters: {launch_command: "sh -c 'trap : TERM; while :; do sleep 1; done'", standalone_wait: 1}}
 `;
 
@@ -99,7 +98,11 @@ async function loseNode(page, shop) {
   await page.goto(`${base}${shop}/data`);
   await page.locator(".state.good", { hasText: "Standby" }).waitFor({ timeout: 120000 });
   const home = await homeOfFiles();
-  await eventually(async () => assert.doesNotMatch(await pm("cluster", "what-if", "lose", `${home.id}`), /pm service takeover/), 120000);
+  const enabled = Date.now();
+  await eventually(async () => {
+    const { automatic, at } = (await files()).standby;
+    assert.ok(automatic.is_fenced && !automatic.obstacle && at > enabled, JSON.stringify({ automatic, at }));
+  }, 120000);
 
   process.kill(agentOf(home), "SIGKILL");
 
