@@ -43,6 +43,8 @@ async function deployTwice(page, visitor) {
 
 async function switchReleases(page, visitor, address) {
   await openTab(page, "Deployments");
+  await choose(page, "release 2", "Start without traffic");
+  await afterJob(page, "Deployments");
   await page.getByLabel("Actions for release 2").click();
   await submit(page, { "Percent of visitors": "50" }, "Send % of visitors");
   await afterJob(page, "Deployments");

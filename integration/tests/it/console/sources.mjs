@@ -65,7 +65,7 @@ async function deployRepository(page, visitor) {
   await serves(visitor, await page.locator(".result .address").getAttribute("href"), 200, "open");
   await openTab(page, "Repository");
   await submit(page, { "Name": "TILL", "Value": "empty" }, "Replace in previews");
-  const row = page.getByRole("row", { name: /^TILL/ });
+  const row = page.getByRole("row", { name: /^TILL A test value/ });
   await row.waitFor();
   await submit(page, { "Command that scrubs the data": "python3 scrub.py" }, "Set command");
   await page.getByText("scrubbed by python3 scrub.py").waitFor();

@@ -1,5 +1,6 @@
 // The forms that need three nodes: a bucket for the cluster, a move, a standby, a takeover, and a node that fails.
 import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
 import { readFileSync } from "node:fs";
 import { inspect } from "../browser.mjs";
 import { api, base, deployShop, directory, eventually, exercise, modules, pm, story } from "./exercise.mjs";
@@ -105,6 +106,8 @@ async function loseNode(page, shop) {
   }, 120000);
 
   process.kill(agentOf(home), "SIGKILL");
+  // It outlives the agent, and would keep the lease.
+  execFileSync("pkill", ["-KILL", "--full", `fence ${directory}/cluster/${home.description.name}/`]);
 
   await exercise(page, "/apps/{application}/losses/accept", { path: shop, button: "Accept the loss", logs: /accepted the losses/ });
   await exercise(page, "/machines/{node}/remove", { path: `/machines/${home.id}`, button: "Remove", opens: "Add a node", logs: /removed/ });
