@@ -82,7 +82,7 @@ async function deployRepository(page, visitor) {
   await openTab(page, "Repository");
   await page.getByText("Renew the credentials").click();
   await submit(page, login, "Save credentials");
-  await page.getByLabel("Token or password").waitFor({ state: "hidden" });
+  await page.locator("[data-result]", { hasText: /credentials/i }).waitFor();
   await follow(page, "Edit");
   assert.equal(await page.getByLabel("Directory").inputValue(), "site");
   await run(page, "Deploy", /Nothing has changed/);
