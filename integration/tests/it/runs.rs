@@ -322,7 +322,8 @@ mod gate {
         let missing = dev.pm(&["run", "desk", "--", "no-such-program"]).await?;
         assert!(missing.failure()?.stderr.contains("no-such-program"));
         let audit = dev.pm(&["audit", "desk"]).await?.success()?.stdout;
-        assert!(audit.contains("ran `sh`") && !audit.contains("$HOME"), "{audit}");
+        assert!(audit.contains("ran `sh -c 'cat greeting; echo ••• "), "{audit}");
+        assert!(audit.contains("ran `no-such-program` (job 4: failed)") && !audit.contains(key), "{audit}");
         dev.mark_passed();
         Ok(())
     }
