@@ -215,6 +215,8 @@ await tell(modules, pictures, async (open) => {
   await viewer.getByRole("link", { name: "shop", exact: true }).waitFor();
   for (const url of all) {
     await viewer.goto(url);
-    assert.deepEqual(await viewer.locator("main form:is([method=post], [data-terminal]) button").allTextContents(), [], url);
+    // C25: everybody may have a channel of their own.
+    const allowed = url.endsWith("/admin/notifications") ? ["Add channel"] : [];
+    assert.deepEqual(await viewer.locator("main form:is([method=post], [data-terminal]) button").allTextContents(), allowed, url);
   }
 });
