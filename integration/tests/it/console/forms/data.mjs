@@ -114,8 +114,16 @@ async function shareAndRemove(page, shop) {
 async function seeUnkeptFiles(page) {
   const notes = await deployShop("notes");
   await pm("app", "exec", "notes", "--", "python3", "-c", UPLOADS);
-  await page.goto(`${base}${notes}/data`);
-  await page.getByText(/has written .* to uploads/).waitFor({ timeout: 120000 });
+  const warning = page.getByText(/has written .* to uploads/);
+  await eventually(async () => {
+    await page.goto(`${base}${notes}/data`);
+    assert.ok(await warning.isVisible());
+  });
+
+  // It outlasts a live update.
+  await pm("stop", "notes", "--yes");
+  await page.locator("#head").getByText("Stopped").waitFor();
+  assert.ok(await warning.isVisible());
   await inspect(page, modules);
 }
 

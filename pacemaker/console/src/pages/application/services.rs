@@ -88,7 +88,6 @@ async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Pag
             @let explanation = html! { "The cluster runs them, and backs them up each day." };
             (empty_state("postgres", "No databases or kept files yet", &explanation))
         }
-        (unkept_files(&app))
         (sets(&app))
         @if app.view.current.is_some() && !app.view.services.is_empty() {
             p .hint { a href=(app.path("/recovery")) { "Prove that the application starts from its backups" } }
@@ -98,7 +97,8 @@ async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Pag
             (service_card(&app, service, ServiceFigures { size, activity: activity.as_ref(), settings: &settings }, &nodes))
         }
     };
-    let page = app.page("/data").live("locks", locks).live("services", cards);
+    // The updates of an open page lack the reports of nodes, so they would remove the warning.
+    let page = app.page("/data").live("locks", locks).fixed(unkept_files(&app)).live("services", cards);
     if !app.may_change() {
         return Ok(page);
     }
