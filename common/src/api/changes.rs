@@ -72,7 +72,7 @@ impl ChangeView {
 pub struct JobResult {
     /// The ID of the job.
     pub id: JobId,
-    /// How it ended.
+    /// The result of the job.
     pub result: JobEnding,
 }
 

@@ -17,7 +17,7 @@ use crate::replay::ReplayRule;
 use crate::state::State;
 use crate::text::truncate;
 
-/// How long an entry is kept: an auditor asks about the last year.
+/// The retention period of entries. It is a year, because that is the period that auditors ask about.
 const RETENTION: Span = Span::seconds(366 * 86_400);
 
 /// The entry of a command that has not been applied yet.
@@ -59,7 +59,7 @@ pub(crate) fn draft_change(
     Some(DraftChange { change, creates, last_job: JobId(state.counters.job) })
 }
 
-/// True for a command that is only in the audit log because somebody got access to something.
+/// True for a command that is audited as an access: a download, a one-off command, or the reading of a secret.
 const fn is_access(command: &Command) -> bool {
     matches!(
         command,

@@ -1,4 +1,4 @@
-//! How a job begins and ends, and what is undone if it fails.
+//! Starts and ends jobs, and undoes the changes of those that fail.
 
 use common::api::VersionState;
 use common::assignment::ServiceCredentials;

@@ -1,4 +1,4 @@
-//! How many finished jobs are kept.
+//! The limits on the number of finished jobs.
 
 use std::collections::BTreeMap;
 
